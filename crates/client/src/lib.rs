@@ -94,6 +94,7 @@ mod error;
 mod leaders;
 mod metadata;
 mod offsets;
+mod pace;
 mod producer;
 mod queue;
 mod queue_types;

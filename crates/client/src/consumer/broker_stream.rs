@@ -6,9 +6,9 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use super::pace::Pace;
 use crate::connection::Channel;
 use crate::error::{Error, ErrorKind, Result};
+use crate::pace::Pace;
 use crate::wire::fetch::{FetchRequest, FetchResponse, fetch_stream};
 
 /// Time allowed for a response beyond the fetch's `max_wait`. Corresponds to Kafka's

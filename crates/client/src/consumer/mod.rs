@@ -24,7 +24,6 @@ mod marks;
 mod membership;
 mod offset;
 mod options;
-mod pace;
 mod plan;
 mod shared;
 mod slot;

@@ -2,7 +2,8 @@
 //! does no I/O and reads no clock.
 //!
 //! 1. Credit covers the prefetch and the callers that wait. It is topped up once more than half of
-//!    the prefetch is missing, because each hand-out costs the cluster a write.
+//!    the prefetch is missing, because each hand-out costs the cluster a write. Open credit
+//!    stays within the link's [`Pace`], so that locks do not end while their messages travel.
 //! 2. A lock is renewed after a third of its time.
 //! 3. Outcomes go out at once. Those that arise while a request is being sent share the next.
 //! 4. A message stays here until its outcome is answered. A resumed stream must name its receipt,
@@ -10,10 +11,13 @@
 //! 5. A prefetched message is withheld while another worker may have it: after the end of its lock,
 //!    a broken stream, or a silence in which the stream may have broken. A renewal settles that.
 //!    So is a message that may have waited in the socket while this process was frozen.
+//! 6. A message may also have waited in the network. So its lock counts from the last request that
+//!    the broker must have had before it sent the message.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::time::Duration;
 
+use bytes::Bytes;
 use tidelog_types::ErrorCode;
 use tidelog_types::lease::usable;
 use tidelog_types::limits::RESUME_WINDOW;
@@ -21,12 +25,15 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use crate::error::{Error, ErrorKind, Result};
+use crate::pace::Pace;
 use crate::queue_types::{Acknowledgement, MAX_ACKNOWLEDGEMENTS, Outcome, QueueMessage};
 use crate::wire::queue_messages::Failures;
 use crate::wire::work::WorkRequest;
 
 /// Maximum number of messages and unused credit together. A stream cannot resume with more.
 const MAX_HELD: usize = 4000;
+/// Maximum credit before the size of the messages is known.
+const FIRST_CREDIT: usize = 8;
 /// Maximum number of unanswered requests with acknowledgements.
 const MAX_IN_FLIGHT: usize = 16;
 /// Time after which a message's lock is no longer renewed.
@@ -61,6 +68,8 @@ pub(super) struct Ledger {
     withheld: usize,
     /// The time of the last message or response.
     last_contact: Option<Instant>,
+    /// Each message that arrives from now on was sent after this time.
+    earliest_send: Option<Instant>,
     /// The last time at which this process was seen to run.
     awake_at: Option<Instant>,
     /// The end of its last freeze.
@@ -69,8 +78,12 @@ pub(super) struct Ledger {
     pub(super) waiting: usize,
     /// Credit that the present stream has not used.
     credit: usize,
+    pace: Pace,
+    /// Mean size of the values that arrived last.
+    message_bytes: Option<usize>,
     unsent: VecDeque<Item>,
-    in_flight: HashMap<u64, Vec<Item>>,
+    /// The send time and the items of each unanswered request.
+    in_flight: HashMap<u64, (Instant, Vec<Item>)>,
     next_request_id: u64,
     /// No entry needs attention before this time.
     next_sweep: Option<Instant>,
@@ -119,10 +132,13 @@ impl Ledger {
             buffer: VecDeque::new(),
             withheld: 0,
             last_contact: None,
+            earliest_send: None,
             awake_at: None,
             thawed_at: None,
             waiting: 0,
             credit: 0,
+            pace: Pace::default(),
+            message_bytes: None,
             unsent: VecDeque::new(),
             in_flight: HashMap::new(),
             next_request_id: 0,
@@ -180,18 +196,27 @@ impl Ledger {
         let count = messages.len();
         self.credit = self.credit.saturating_sub(count);
         let may_be_old = self.thawed_at.is_some_and(|at| now < at + PULSE);
+        let max_age = now - self.earliest_send.unwrap_or(now);
+        let values = messages.iter().flat_map(|message| &message.record.value);
+        let bytes: usize = values.map(Bytes::len).sum();
+        self.message_bytes = bytes.checked_div(count);
+        self.pace.note(bytes, max_age, Duration::MAX);
         for message in messages {
-            let left = if may_be_old {
+            // Such a lock could end before each renewal, and its message would die without a run.
+            let is_brief = message.lock < MIN_RENEWED_LOCK;
+            let left = if is_brief {
+                message.lock
+            } else if may_be_old || max_age > message.lock / 2 {
                 Duration::ZERO
             } else {
-                message.lock.min(MAX_HOLD)
+                message.lock.saturating_sub(max_age).min(MAX_HOLD)
             };
             let due = now + left / 3;
             let entry = Entry {
                 receipt: message.receipt.clone(),
                 lock: (self.settings.lock.unwrap_or(message.lock)).clamp(MIN_RENEWED_LOCK, MAX_HOLD),
                 arrived: now,
-                locked_until: now + usable(left),
+                locked_until: now + usable(if is_brief { MIN_RENEWED_LOCK } else { left }),
                 due: Some(due),
                 is_lost: false,
                 verdict: None,
@@ -258,7 +283,10 @@ impl Ledger {
         if self.stop.is_some() || wanted <= self.settings.prefetch / 2 {
             return 0;
         }
-        wanted.min(MAX_HELD.saturating_sub(self.entries.len() + self.credit))
+        let within_pace = |bytes: usize| (self.pace.max_bytes() as usize).div_ceil(bytes.max(1));
+        let limit = self.message_bytes.map_or(FIRST_CREDIT, within_pace);
+        let limit = limit.min(MAX_HELD.saturating_sub(self.entries.len()));
+        wanted.min(limit.saturating_sub(self.credit))
     }
 
     /// Returns the acknowledgements and the credit to send now, if there are any.
@@ -275,11 +303,14 @@ impl Ledger {
         }
         let acknowledge = (!items.is_empty()).then(|| {
             self.next_request_id += 1;
-            self.in_flight.insert(self.next_request_id, items);
+            self.in_flight.insert(self.next_request_id, (now, items));
             self.stalled_since.get_or_insert(now);
             (self.next_request_id, all)
         });
         let credit = self.missing_credit();
+        if self.credit == 0 && credit > 0 {
+            self.earliest_send = Some(now);
+        }
         self.credit += credit;
         (acknowledge.is_some() || credit > 0).then_some(WorkRequest {
             acknowledge,
@@ -308,7 +339,10 @@ impl Ledger {
     /// Handles the response to a request. Returns the failures that no caller waits for.
     pub(super) fn answered(&mut self, request_id: u64, failures: Failures, now: Instant) -> Vec<Error> {
         self.last_contact = Some(now);
-        let items = self.in_flight.remove(&request_id).unwrap_or_default();
+        let Some((sent_at, items)) = self.in_flight.remove(&request_id) else {
+            return Vec::new();
+        };
+        self.earliest_send = self.earliest_send.max(Some(sent_at));
         let retriable = failures.iter().filter(|(_, error)| error.is_retriable());
         if retriable.count() < items.len() {
             self.stalled_since = (!self.in_flight.is_empty()).then_some(now);
@@ -334,7 +368,6 @@ impl Ledger {
                 entry.is_lost = true;
                 if self.unbuffer(id) {
                     self.entries.remove(&id);
-                    return None;
                 }
                 return Some(error);
             }
@@ -403,7 +436,7 @@ impl Ledger {
     /// Forgets the stream. The next one repeats every unanswered outcome. It also renews every
     /// lock, which shows whether a prefetched message went to another worker meanwhile.
     pub(super) fn stream_ended(&mut self, now: Instant) {
-        (self.credit, self.stalled_since) = (0, None);
+        (self.credit, self.stalled_since, self.pace) = (0, None, Pace::default());
         self.in_flight.clear();
         self.unsent.clear();
         for entry in self.entries.values_mut() {

@@ -216,6 +216,43 @@ fn message_that_is_read_after_a_freeze_needs_a_renewal() {
 }
 
 #[test]
+fn lock_counts_from_the_credit_that_brought_its_message() {
+    let began = Instant::now();
+    let after = |hours| began + Duration::from_hours(hours);
+    for (hours, is_handed_out) in [(1, true), (2, false)] {
+        let mut ledger = ledger(1, 1, began);
+        let (first, message) = ledger.take(began).unwrap();
+        assert_eq!(ledger.next_request(began).unwrap().credit, 1);
+        ledger.arrived(vec![message], after(hours));
+        assert_eq!(ledger.take(after(hours)).is_some(), is_handed_out);
+        assert!(ledger.is_lost(first + 1, after(3)));
+    }
+}
+
+#[test]
+fn lock_too_brief_for_a_renewal_withholds_nothing() {
+    let now = Instant::now();
+    let mut ledger = ledger(0, 1, now);
+    let (_, mut message) = ledger.take(now).unwrap();
+    message.lock = Duration::ZERO;
+    ledger.arrived(vec![message], now);
+    assert!(ledger.take(now).is_some());
+}
+
+#[test]
+fn credit_for_large_messages_follows_the_link() {
+    let began = Instant::now();
+    let (_, mut message) = ledger(0, 1, began).take(began).unwrap();
+    message.record.value = Some(vec![0; 200_000].into());
+    for (millis, credit) in [(10, 92), (13_000, 2)] {
+        let (mut ledger, now) = (ledger(100, 0, began), began + Duration::from_millis(millis));
+        assert_eq!(ledger.next_request(began).unwrap().credit, 8);
+        ledger.arrived(vec![message.clone(); 8], now);
+        assert_eq!(ledger.next_request(now).unwrap().credit, credit);
+    }
+}
+
+#[test]
 fn lock_is_lost_once_it_ends_or_the_stream_stays_away() {
     let began = Instant::now();
     let (mut ledger, ended) = (ledger(0, 2, began), began + Duration::from_hours(3));

@@ -1,7 +1,7 @@
-//! Fits the size of fetches to the speed of the link to a broker.
+//! Fits fetches and a worker's credit to the speed of the link to a broker.
 //!
 //! A response is of no use before its last byte has arrived, and other calls wait behind it. So a
-//! stream starts with small fetches, and then asks for about what arrives within [`TARGET`].
+//! stream starts with small requests, and then asks for about what arrives within [`TARGET`].
 
 use std::time::Duration;
 
@@ -9,21 +9,21 @@ const TARGET: Duration = Duration::from_secs(2);
 /// Smallest limit. A broker returns a whole batch even if that is larger.
 const MIN_BYTES: u32 = 256 * 1024;
 
-/// The limit on the responses of one fetch stream.
+/// The limit on the responses of one stream.
 #[derive(Debug, Default)]
-pub(super) struct Pace {
+pub(crate) struct Pace {
     bytes: u32,
 }
 
 impl Pace {
-    pub(super) fn max_bytes(&self) -> u32 {
+    pub(crate) fn max_bytes(&self) -> u32 {
         self.bytes.max(MIN_BYTES)
     }
 
-    /// Notes a response that came `elapsed` after its fetch. The broker may have spent up to
+    /// Notes a response that came `elapsed` after its request. The broker may have spent up to
     /// `max_wait` of that time waiting for records, so the response only gives bounds on the speed.
     /// Returns true if it was slow.
-    pub(super) fn note(&mut self, bytes: usize, elapsed: Duration, max_wait: Duration) -> bool {
+    pub(crate) fn note(&mut self, bytes: usize, elapsed: Duration, max_wait: Duration) -> bool {
         let within_target = |transit: Duration| {
             let scaled = bytes as u128 * TARGET.as_micros() / transit.as_micros().max(1);
             u32::try_from(scaled).unwrap_or(u32::MAX)
