@@ -23,7 +23,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-pub use self::clients::{ClientLinks, Outage, Speed};
+pub use self::clients::{ClientLinks, Outage, Slowness};
 use self::dialler::Dialler;
 use crate::cluster::{Cluster, Layout, READY, proxies_of};
 use crate::ports::{self, ReservedPort};

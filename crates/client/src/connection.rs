@@ -119,6 +119,14 @@ impl Connections {
         self.in_lane(Lane::Calls, address)
     }
 
+    /// Like [`Self::to`], but prefers the connection of a member's session.
+    pub(crate) fn to_coordinator(&self, address: &str) -> Result<Channel> {
+        let session = self.channels.lock()[Lane::Sessions as usize]
+            .get(address)
+            .cloned();
+        session.map_or_else(|| self.to(address), Ok)
+    }
+
     pub(crate) fn in_lane(&self, lane: Lane, address: &str) -> Result<Channel> {
         let channels = &mut self.channels.lock()[lane as usize];
         if let Some(channel) = channels.get(address) {

@@ -31,14 +31,7 @@ impl Inner {
             Some(address) if !self.metadata.is_sick(&address) => address,
             _ => self.find_coordinator(group, timeout).await?.address,
         };
-        let channel = self.connections.to(&address)?;
-        Ok((address, channel))
-    }
-
-    /// Like [`Self::coordinator_channel`], but no records travel on this channel.
-    pub(crate) async fn member_channel(&self, group: &str, timeout: Duration) -> Result<(String, Channel)> {
-        let (address, _) = self.coordinator_channel(group, timeout).await?;
-        let channel = self.connections.in_lane(Lane::Sessions, &address)?;
+        let channel = self.connections.to_coordinator(&address)?;
         Ok((address, channel))
     }
 

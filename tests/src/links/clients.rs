@@ -33,9 +33,9 @@ type Cut = Option<(u32, Outage)>;
 const CHUNKS: usize = 64;
 const CHUNK_BYTES: usize = 16 * 1024;
 
-/// The speed of each connection from a broker to a client.
+/// The delay and the rate of each connection from a broker to a client.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Speed {
+pub struct Slowness {
     pub delay: Duration,
     pub bytes_per_second: Option<u32>,
 }
@@ -43,7 +43,7 @@ pub struct Speed {
 #[derive(Default)]
 pub struct ClientLinks {
     cut: watch::Sender<Cut>,
-    speed: watch::Sender<Speed>,
+    slowness: watch::Sender<Slowness>,
     proxies: BTreeMap<u32, Proxy>,
 }
 
@@ -67,12 +67,12 @@ impl ClientLinks {
         listener.set_nonblocking(true)?;
         let listener = TcpListener::from_std(listener)?;
         let (id, to, cut) = (broker.id, target.get(), self.cut.subscribe());
-        let speed = self.speed.subscribe();
+        let slowness = self.slowness.subscribe();
         let task = tokio::spawn(async move {
             let mut connections = JoinSet::new();
             while let Ok((client, _)) = listener.accept().await {
                 while connections.try_join_next().is_some() {}
-                connections.spawn(forward(client, id, to, cut.clone(), speed.clone()));
+                connections.spawn(forward(client, id, to, cut.clone(), slowness.clone()));
             }
         });
         self.proxies.insert(
@@ -98,8 +98,8 @@ impl ClientLinks {
         self.cut.send_replace(Some((broker, outage)));
     }
 
-    pub fn set_speed(&self, speed: Speed) {
-        self.speed.send_replace(speed);
+    pub fn slow_down(&self, slowness: Slowness) {
+        self.slowness.send_replace(slowness);
     }
 
     pub fn heal(&self) {
@@ -112,7 +112,7 @@ async fn forward(
     broker: u32,
     port: u16,
     mut cut: watch::Receiver<Cut>,
-    speed: watch::Receiver<Speed>,
+    slowness: watch::Receiver<Slowness>,
 ) -> Result<()> {
     let copying = async {
         let mut target = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await?;
@@ -120,8 +120,8 @@ async fn forward(
         target.set_nodelay(true)?;
         let ((from_client, to_client), (from_broker, to_broker)) = (client.split(), target.split());
         tokio::try_join!(
-            carry(from_client, to_broker, Speed::default),
-            carry(from_broker, to_client, || *speed.borrow())
+            carry(from_client, to_broker, Slowness::default),
+            carry(from_broker, to_client, || *slowness.borrow())
         )
     };
     tokio::select! {
@@ -134,7 +134,7 @@ async fn forward(
     Ok(())
 }
 
-async fn carry(mut from: ReadHalf<'_>, mut to: WriteHalf<'_>, speed: impl Fn() -> Speed) -> Result<()> {
+async fn carry(mut from: ReadHalf<'_>, mut to: WriteHalf<'_>, slowness: impl Fn() -> Slowness) -> Result<()> {
     let (sender, mut chunks) = mpsc::channel::<(Instant, Vec<u8>)>(CHUNKS);
     let reading = async move {
         loop {
@@ -147,9 +147,9 @@ async fn carry(mut from: ReadHalf<'_>, mut to: WriteHalf<'_>, speed: impl Fn() -
     };
     let writing = async {
         while let Some((read_at, chunk)) = chunks.recv().await {
-            let speed = speed();
-            let mut wait = speed.delay.saturating_sub(read_at.elapsed());
-            if let Some(rate) = speed.bytes_per_second {
+            let slowness = slowness();
+            let mut wait = slowness.delay.saturating_sub(read_at.elapsed());
+            if let Some(rate) = slowness.bytes_per_second {
                 wait += Duration::from_secs(chunk.len() as u64) / rate;
             }
             if !wait.is_zero() {

@@ -218,7 +218,7 @@ impl Committer {
     ) -> Result<Vec<(TopicPartition, Error)>> {
         let inner = &self.client.inner;
         let timeout = ATTEMPT_TIMEOUT.min(deadline - Instant::now());
-        let (address, channel) = inner.member_channel(&self.group, timeout).await?;
+        let (address, channel) = inner.coordinator_channel(&self.group, timeout).await?;
         let offsets = wanted.iter().map(|one| OffsetToCommit {
             partition: one.partition.clone(),
             topic_id: Some(one.topic_id),

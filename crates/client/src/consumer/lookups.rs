@@ -97,7 +97,7 @@ pub(super) async fn look_up_committed(
     targets: Vec<LookupTarget>,
 ) -> Vec<LookupResult> {
     let request = async {
-        let (address, channel) = client.member_channel(&group, TIMEOUT).await?;
+        let (address, channel) = client.coordinator_channel(&group, TIMEOUT).await?;
         let partitions = targets.iter().map(|target| target.read.clone()).collect();
         let member = Committer {
             member_id: identity.member_id,

@@ -7,7 +7,7 @@ use futures::FutureExt as _;
 use rustix::process::Signal;
 use tidelog_client::{Client, Compression, Consumer, NewTopic, OffsetReset, Record};
 use tidelog_tests::cluster::{Cluster, Layout};
-use tidelog_tests::links::{ClientLinks, Outage, Speed};
+use tidelog_tests::links::{ClientLinks, Outage, Slowness};
 use tidelog_tests::scenario::in_sync;
 use tokio::time::timeout;
 
@@ -121,13 +121,13 @@ async fn member_whose_leases_arrive_too_late_makes_way_and_returns() -> Result<(
         .commit_offsets([(record.topic_partition(), 1)])
         .await?;
     scene.owner.mark(&record);
-    scene.links.set_speed(Speed {
+    scene.links.slow_down(Slowness {
         delay: Duration::from_millis(2750),
-        ..Speed::default()
+        ..Slowness::default()
     });
     assert_eq!(next(&mut scene.standby).await?, 2);
     scene.standby.close(TIMEOUT).await?;
-    scene.links.set_speed(Speed::default());
+    scene.links.slow_down(Slowness::default());
     assert_eq!(next(&mut scene.owner).await?, 2);
     Ok(())
 }
@@ -148,9 +148,9 @@ async fn partitions_take_turns_on_a_link_that_needs_seconds_for_a_batch() -> Res
         let record = Record::to("backlog").partition(number % PARTITIONS);
         producer.send(record.value(vec![0; 900_000])).await?;
     }
-    scene.links.set_speed(Speed {
+    scene.links.slow_down(Slowness {
         bytes_per_second: Some(125_000),
-        ..Speed::default()
+        ..Slowness::default()
     });
     let client = Client::builder(scene.links.bootstrap()).connect().await?;
     let group = client.group("far").topics(["backlog"]);

@@ -1,7 +1,7 @@
 //! The session task. It keeps a stream to the coordinator open for as long as the member exists.
 
 use std::collections::BTreeSet;
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use super::stream::{Heartbeat, JOIN_TIMEOUT, MemberStream};
 use super::{Command, Directive, Membership};
 use crate::client::Client;
+use crate::connection::Lane;
 use crate::consumer::broker_stream::sleep_until;
 use crate::consumer::committer::Committer;
 use crate::consumer::shared::Shared;
@@ -35,6 +36,8 @@ const RESUME_PAUSE_DIVISOR: u32 = 4;
 /// Time after which a member leaves if each lease has ended before it arrives. Its heartbeats would
 /// otherwise keep partitions that it cannot read.
 const LATE_LIMIT: Duration = Duration::from_secs(10);
+/// Minimum interval between two warnings of a pause. On a slow link, a lease lapses each second.
+const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The reason why the stream to the coordinator ended. In some of these cases, the member also
 /// loses its partitions and must join again.
@@ -68,6 +71,10 @@ pub(crate) struct Session {
     timeout: Duration,
     /// True if the log has reported the end of the lease.
     is_paused: bool,
+    /// No further pause is reported before this time.
+    next_warning: Instant,
+    /// The time over which the latest responses arrived, if none of them brought a running lease.
+    late: Option<Range<Instant>>,
     leaving: bool,
     /// The time at which joining began to wait for the instance id to be released.
     unreleased: Option<Instant>,
@@ -94,6 +101,8 @@ impl Session {
             lease: Lease::default(),
             timeout: JOIN_TIMEOUT,
             is_paused: false,
+            next_warning: Instant::now(),
+            late: None,
             leaving: false,
             unreleased: None,
             outage: None,
@@ -241,8 +250,10 @@ impl Session {
     async fn open(&mut self) -> Result<MemberStream, StreamEnd> {
         let inner = &self.client.inner;
         let timeout = self.lease.last_contact().map_or(JOIN_TIMEOUT, |_| LOOKUP_TIMEOUT);
-        let found = inner.member_channel(&self.membership.group, timeout);
-        let (address, channel) = found.await.map_err(broken_or_fatal)?;
+        let found = inner.coordinator_channel(&self.membership.group, timeout);
+        let (address, _) = found.await.map_err(broken_or_fatal)?;
+        let channel = inner.connections.in_lane(Lane::Sessions, &address);
+        let channel = channel.map_err(broken_or_fatal)?;
         // The join gives up every partition that it does not list, so none may be added meanwhile.
         self.directives
             .send_if_modified(|directive| directive.target.take().is_some());
@@ -310,7 +321,7 @@ impl Session {
                 lease,
             } => {
                 self.timeout = session_timeout;
-                self.answered(lease, stream);
+                self.answered(lease);
                 self.unreleased = None;
                 self.outage = None;
                 self.shared.set_join_error(None);
@@ -341,7 +352,7 @@ impl Session {
                 self.publish_assignment(version, partitions);
             }
             CoordinatorEvent::Heartbeat { epoch, lease } => {
-                self.answered(lease, stream);
+                self.answered(lease);
                 self.raise_epoch(epoch);
             }
             CoordinatorEvent::Ended(refusal) => return ControlFlow::Break(self.ended(refusal, stream)),
@@ -350,12 +361,12 @@ impl Session {
     }
 
     /// Renews the lease after a response.
-    fn answered(&mut self, term: Option<Duration>, stream: &mut MemberStream) {
+    fn answered(&mut self, term: Option<Duration>) {
         self.lease.renew(term.unwrap_or(lease::TERM.min(self.timeout)));
         self.shared.deliver_until(self.lease.end());
-        let (now, earlier) = (Instant::now(), stream.late.take());
+        let (now, earlier) = (Instant::now(), self.late.take());
         if !self.lease.holds(now) {
-            stream.late = Some(earlier.map_or(now, |late| late.start)..now);
+            self.late = Some(earlier.map_or(now, |late| late.start)..now);
         } else if std::mem::take(&mut self.is_paused) {
             tracing::info!(group = %self.membership.group, "the consumer still owns its partitions, and continues");
         }
@@ -363,8 +374,13 @@ impl Session {
 
     /// Warns once if the lease has ended while the coordinator does not respond.
     fn warn_of_pause(&mut self) {
-        let has_ended = self.lease.end().is_some_and(|end| end <= Instant::now());
-        if has_ended && !self.leaving && !std::mem::replace(&mut self.is_paused, true) {
+        let now = Instant::now();
+        let is_due = self
+            .lease
+            .end()
+            .is_some_and(|end| end.max(self.next_warning) <= now);
+        if is_due && !self.leaving && !std::mem::replace(&mut self.is_paused, true) {
+            self.next_warning = now + WARNING_INTERVAL;
             tracing::warn!(
                 "the consumer pauses until the coordinator of group {} responds, because its partitions may \
                  go to another member; check the connection and the cluster's health",
@@ -464,10 +480,10 @@ impl Session {
     /// Commits and leaves if leases keep arriving too late. Returns true if it did.
     ///
     /// The member stays if its own fetches fill the link, or if the coordinator's writes are slow.
-    async fn leave_if_link_is_slow(&self, stream: &mut MemberStream) -> bool {
+    async fn leave_if_link_is_slow(&mut self, stream: &mut MemberStream) -> bool {
         let (shared, group) = (&self.shared, &self.membership.group);
         let late =
-            (stream.late).take_if(|late| late.end - late.start >= LATE_LIMIT && !shared.has_open_fetch());
+            (self.late).take_if(|late| late.end - late.start >= LATE_LIMIT && !shared.has_open_fetch());
         if late.is_none() || self.client.inner.has_fast_link(group, &stream.address).await {
             return false;
         }

@@ -1,6 +1,5 @@
 //! One stream between a member and its coordinator.
 
-use std::ops::Range;
 use std::time::Duration;
 
 use tokio::sync::mpsc;
@@ -25,8 +24,6 @@ pub(super) struct MemberStream {
     unsent: mpsc::Sender<MemberMessage>,
     pub(super) revocations: RevocationTracker,
     pub(super) heartbeat: Heartbeat,
-    /// The time over which the latest responses arrived, if none of them brought a running lease.
-    pub(super) late: Option<Range<Instant>>,
 }
 
 /// The heartbeat timer. It never fires before the coordinator has admitted the member.
@@ -65,7 +62,6 @@ impl MemberStream {
             unsent,
             revocations,
             heartbeat: Heartbeat::default(),
-            late: None,
         })
     }
 
