@@ -35,19 +35,22 @@ impl Inner {
         Ok((address, channel))
     }
 
-    /// True if the broker at `address` responds in time to a call that waits for no write.
-    pub(crate) async fn has_fast_link(&self, group: &str, address: &str) -> bool {
+    /// Makes a call to `address` that waits for no write. Returns how the link failed, if it did.
+    pub(crate) async fn link_failure(&self, group: &str, address: &str) -> Option<ErrorKind> {
         let Ok(channel) = self.connections.in_lane(Lane::Sessions, address) else {
-            return false;
+            return Some(ErrorKind::Unreachable);
         };
-        let found = find_coordinator(channel, group, LOOKUP_TIMEOUT).await;
-        !found.is_err_and(|refusal| refusal.error.is_lost_connection())
+        let error = find_coordinator(channel, group, LOOKUP_TIMEOUT)
+            .await
+            .err()?
+            .error;
+        error.is_lost_connection().then(|| error.kind())
     }
 
     /// Returns once the link to the coordinator at `address` is fast, or it has a successor.
     pub(crate) async fn until_fast_link(&self, group: &str, address: &str) {
         let recovery = async {
-            while !self.has_fast_link(group, address).await {
+            while self.link_failure(group, address).await.is_some() {
                 tokio::time::sleep(LOOKUP_TIMEOUT).await;
             }
         };

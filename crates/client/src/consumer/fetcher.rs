@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 use super::broker_stream::{BrokerStream, StreamEvent, sleep_until};
 use super::lookups::{LookupResult, LookupTarget, look_up_committed, look_up_log};
-use super::plan::{FetchKind, InFlightCounts, PlannedFetch};
+use super::plan::{FetchKind, Links, PlannedFetch};
 use super::shared::Shared;
 use super::slot::{Lookup, Slot};
 use super::slots::{SlotId, VerifiedFetch};
@@ -105,14 +105,14 @@ impl Fetcher {
         }
         let snapshot = self.client.inner.metadata.snapshot();
         let leader_of = |slot: &Slot| leader(&snapshot, slot);
-        let mut out = InFlightCounts::new();
+        let mut out = Links::default();
         for pending in self.in_flight.values() {
-            *out.entry((pending.address.clone(), pending.kind)).or_default() += 1;
+            *out.in_flight
+                .entry((pending.address.clone(), pending.kind))
+                .or_default() += 1;
         }
-        // A slow link gets only the one brief fetch, in which all its partitions take turns.
-        for (address, _) in self.streams.iter().filter(|(_, stream)| stream.is_slow) {
-            out.extend([FetchKind::Busy, FetchKind::Idle].map(|kind| ((address.clone(), kind), usize::MAX)));
-        }
+        let slow = self.streams.iter().filter(|(_, stream)| stream.is_slow);
+        out.slow.extend(slow.map(|(address, _)| address.clone()));
         let next = &mut self.next_fetch_id;
         let plan = self
             .shared

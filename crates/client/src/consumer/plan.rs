@@ -38,8 +38,14 @@ const BUSY_SHARE: usize = 8;
 /// Maximum response size for a fetch of idle partitions, in bytes.
 const IDLE_BYTES: usize = 1024 * 1024;
 
-/// The number of in-flight fetches, by broker address and kind.
-pub(super) type InFlightCounts = BTreeMap<(String, FetchKind), usize>;
+/// The state of the links to the brokers, by address.
+#[derive(Debug, Default)]
+pub(super) struct Links {
+    /// The number of in-flight fetches.
+    pub(super) in_flight: BTreeMap<(String, FetchKind), usize>,
+    /// A slow link gets only the one brief fetch, in which all its partitions take turns.
+    pub(super) slow: BTreeSet<String>,
+}
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum FetchKind {
@@ -96,7 +102,7 @@ impl Slots {
         &mut self,
         now: Instant,
         leader_of: LeaderOf<'_>,
-        out: &InFlightCounts,
+        out: &Links,
         next_fetch_id: &mut u64,
     ) -> Plan {
         let mut plan = Plan::default();
@@ -140,9 +146,17 @@ impl Slots {
     }
 
     /// Divides a broker's partitions among the fetches that it has left. The rest return to `todo`.
-    fn divide(&mut self, address: &str, due: DuePartitions, out: &InFlightCounts) -> Vec<Candidate> {
-        let in_flight = |kind| out.get(&(address.to_owned(), kind)).copied().unwrap_or(0);
-        let left = |kind, limit: usize| std::iter::repeat_n(kind, limit.saturating_sub(in_flight(kind)));
+    fn divide(&mut self, address: &str, due: DuePartitions, out: &Links) -> Vec<Candidate> {
+        let in_flight = |kind| {
+            out.in_flight
+                .get(&(address.to_owned(), kind))
+                .copied()
+                .unwrap_or(0)
+        };
+        let left = |kind, limit: usize| {
+            let limit = if out.slow.contains(address) { 0 } else { limit };
+            std::iter::repeat_n(kind, limit.saturating_sub(in_flight(kind)))
+        };
         let idle_limit = (IDLE_POLLS + self.by_id.len() / MAX_PARTITIONS_PER_FETCH).min(MAX_IDLE_POLLS);
         let busy_limit = MAX_FETCHES_PER_BROKER - idle_limit - 1;
         let mut candidates = Vec::new();
@@ -334,8 +348,15 @@ mod tests {
                 let address = if index % 2 == 1 { "b" } else { "a" };
                 (index < 100).then(|| (address.to_owned(), LeaderEpoch(4)))
             };
-            self.slots
-                .plan(self.now, &leader_of, &out.collect(), &mut self.next)
+            self.slots.plan(
+                self.now,
+                &leader_of,
+                &Links {
+                    in_flight: out.collect(),
+                    ..Links::default()
+                },
+                &mut self.next,
+            )
         }
 
         fn respond(&mut self, slot: u64, fetch_id: u64, count: u64) {
@@ -485,7 +506,7 @@ mod tests {
         let leader_of = |_: &Slot| Some(("a".to_owned(), LeaderEpoch(4)));
         let mut fetched = BTreeSet::new();
         for _ in 0..2 {
-            let plan = slots.plan(now, &leader_of, &InFlightCounts::new(), &mut next);
+            let plan = slots.plan(now, &leader_of, &Links::default(), &mut next);
             assert_eq!(plan.requests.len(), MAX_FETCHES_PER_BROKER);
             slots.reserved_bytes = 0;
             for request in plan.requests {

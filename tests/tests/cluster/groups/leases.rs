@@ -125,10 +125,11 @@ async fn member_whose_leases_arrive_too_late_makes_way_and_returns() -> Result<(
         delay: Duration::from_millis(2750),
         ..Slowness::default()
     });
-    assert_eq!(next(&mut scene.standby).await?, 2);
+    // No `revoked` hook has run, so the mark must not be committed.
+    assert_eq!(next(&mut scene.standby).await?, 1);
     scene.standby.close(TIMEOUT).await?;
     scene.links.slow_down(Slowness::default());
-    assert_eq!(next(&mut scene.owner).await?, 2);
+    assert_eq!(next(&mut scene.owner).await?, 1);
     Ok(())
 }
 

@@ -15,7 +15,6 @@ use super::{Command, Directive, Membership};
 use crate::client::Client;
 use crate::connection::Lane;
 use crate::consumer::broker_stream::sleep_until;
-use crate::consumer::committer::Committer;
 use crate::consumer::shared::Shared;
 use crate::coordinators::LOOKUP_TIMEOUT;
 use crate::error::{Error, ErrorKind, Result};
@@ -477,19 +476,18 @@ impl Session {
         ControlFlow::Break(StreamEnd::Idle)
     }
 
-    /// Commits and leaves if leases keep arriving too late. Returns true if it did.
+    /// Leaves if leases keep arriving too late. Returns true if it did.
     ///
     /// The member stays if its own fetches fill the link, or if the coordinator's writes are slow.
     async fn leave_if_link_is_slow(&mut self, stream: &mut MemberStream) -> bool {
         let (shared, group) = (&self.shared, &self.membership.group);
         let late =
             (self.late).take_if(|late| late.end - late.start >= LATE_LIMIT && !shared.has_open_fetch());
-        if late.is_none() || self.client.inner.has_fast_link(group, &stream.address).await {
+        if late.is_none()
+            || self.client.inner.link_failure(group, &stream.address).await != Some(ErrorKind::TimedOut)
+        {
             return false;
         }
-        let committer = Committer::new(self.client.clone(), group, Arc::clone(shared));
-        // Without this commit, the next owner only repeats more records.
-        let _ = tokio::time::timeout(LATE_LIMIT, committer.commit()).await;
         self.stop_reading();
         stream.leave().await;
         true
