@@ -42,11 +42,22 @@ pub(super) fn times(outcomes: &mut [Outcome<'_>], is_whole: bool) -> Result<()> 
     Ok(())
 }
 
-/// Fails with the command that repeats each failed test.
+/// Returns the lines with a test's error or panic, indented.
+fn cause(output: &str) -> String {
+    const LINES: usize = 6;
+    let lines = output
+        .lines()
+        .skip_while(|line| !line.starts_with("Error: ") && !line.contains(" panicked at "))
+        .take_while(|line| !line.eq_ignore_ascii_case("stack backtrace:"))
+        .filter(|line| !line.is_empty());
+    lines.take(LINES).flat_map(|line| ["\n      ", line]).collect()
+}
+
+/// Fails with the cause of each failed test, and the command that repeats it.
 pub(super) fn verdict(outcomes: &[Outcome<'_>]) -> Result<()> {
     let failed = outcomes.iter().filter(|outcome| !outcome.passed);
     let commands: Vec<String> = failed
-        .map(|outcome| format!("\n  cargo xtask test {}", outcome.test))
+        .map(|outcome| format!("\n  cargo xtask test {}{}", outcome.test, cause(&outcome.output)))
         .collect();
     ensure!(
         commands.is_empty(),
@@ -56,4 +67,13 @@ pub(super) fn verdict(outcomes: &[Outcome<'_>]) -> Result<()> {
         commands.concat()
     );
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn cause_leaves_out_the_log_and_the_backtrace() {
+        let output = "running 1 test\nError: a redrive\n\ntimed out\nStack backtrace:\n 0: main";
+        assert_eq!(super::cause(output), "\n      Error: a redrive\n      timed out");
+    }
 }
