@@ -1,5 +1,7 @@
 //! An operator's commands on the queues and topics of AMQP's clients.
 
+use std::time::Duration;
+
 use anyhow::{Result, ensure};
 use tidelog_amqp::Value;
 use tidelog_amqp::limits::MAX_BODY_BYTES;
@@ -9,8 +11,9 @@ use tidelog_tests::amqp::methods::Flag::{Durable, Exclusive};
 use tidelog_tests::amqp::methods::{
     DEAD_LETTER_EXCHANGE, ack, bind, consume, declare, declare_with, delete, exchange, publish, reject,
 };
-use tidelog_tests::amqp::{address, connect, stored_bodies};
+use tidelog_tests::amqp::{LISTEN, address, connect, stored_bodies};
 use tidelog_tests::cluster::Cluster;
+use tidelog_tests::disks::SlowDisks;
 use tidelog_tests::steps::queues::{self, TIMEOUT};
 use tidelog_tests::wait;
 
@@ -285,5 +288,31 @@ pub(super) async fn deleted_topic(cluster: &Cluster) -> Result<()> {
     worker.call(consume("chores")).await?;
     worker.put("", "chores", "again").await?;
     assert_eq!(worker.delivery().await?.text(), "again");
+    Ok(())
+}
+
+/// The coordinator's metadata waits while its broker deletes the logs of another topic.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn altered_queue_drops_nothing_by_its_old_configs() -> Result<()> {
+    let mut cluster = Cluster::prepare(1, false, &LISTEN)?;
+    let disks = SlowDisks::under(&mut cluster)?;
+    let cluster = cluster.started().await?;
+    let (mut worker, admin) = (
+        connect(&cluster, 1).await?,
+        queues::connect(&cluster).await?.admin(),
+    );
+    admin.create_topic(NewTopic::new("wide").partitions(40)).await?;
+    worker
+        .call_all([declare("jobs", Durable), declare("failed", Durable)])
+        .await?;
+    worker.put("", "jobs", "job").await?;
+    let job = worker.take("jobs").await?;
+
+    disks.slow_down(&cluster.brokers()[0], Duration::from_millis(50))?;
+    admin.delete_topic_at_once("wide").await?;
+    let change = QueueChange::default().set("errors.deadletterqueue.exchange", "amq.default,key=failed");
+    admin.alter_queue("jobs", change).await?;
+    worker.call(reject(job.tag)).await?;
+    assert_eq!(worker.take("failed").await?.text(), "job");
     Ok(())
 }

@@ -27,6 +27,7 @@ use crate::service::change::change;
 use crate::service::topics::{ConfigChanges, NewTopic};
 use crate::service::{Caller, TopicRef};
 use crate::share::calls::unexpected;
+use crate::share::coordinators::QueueCoordinators;
 use crate::share::dead_letters::HEADER_BYTES;
 
 /// Time that the other brokers get to learn of a change, so that the next call can go to any.
@@ -228,6 +229,37 @@ impl QueueService {
         Ok(())
     }
 
+    /// Commits new configs, and waits until the coordinator obeys them. Its metadata waits for its
+    /// broker's disk, and the old configs might drop the caller's next record.
+    pub(super) async fn reconfigure(
+        &self,
+        caller: &Caller,
+        authorize: impl Fn() -> Result<(), Refusal> + Sync,
+        (queue, command): (&QueueImage, AlterQueue),
+        deadline: Instant,
+    ) -> Result<(), Refusal> {
+        self.propose(caller, authorize, proposal::alter_queue(command), deadline)
+            .await?;
+        let (name, index) = (&queue.name, self.image().index);
+        tracing::info!(%caller, queue = name.as_str(), "queue configs altered");
+        // A coordinator that is elected later begins with the change.
+        while QueueCoordinators::of(&self.image(), name).is_some() {
+            match self.report(queue, SPREAD_WAIT).await {
+                Ok(report) if report.metadata_index >= index => break,
+                Err(error) if !error.code.is_retriable() => return Err(error),
+                _ if Instant::now() < deadline => sleep(FIRST_START_POLL).await,
+                _ => {
+                    let text = format!(
+                        "queue \"{name}\" was altered, but its coordinator may still use the old configs"
+                    );
+                    return Err(Refusal::new(ErrorCode::RequestTimedOut, text)
+                        .with_advice("check the cluster's health, and repeat the change to wait again"));
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// Gives the active brokers a moment to learn of a change.
     pub(super) async fn announce(&self, index: MetadataIndex) {
         let metadata = &self.shared.metadata;
@@ -402,9 +434,8 @@ impl QueueService {
             },
             ..AlterQueue::of(queue.id)
         };
-        self.propose(caller, authorize, proposal::alter_queue(command), deadline)
+        self.reconfigure(caller, authorize, (&queue, command), deadline)
             .await?;
-        tracing::info!(%caller, queue = name.as_str(), "queue configs altered");
         if !changes_filter {
             return Ok(());
         }

@@ -298,10 +298,8 @@ impl QueueService {
                 .alter_configs(caller, &TopicRef::Id(topic.id), changes, within)
                 .await?;
         }
-        self.propose(caller, authorize, proposal::alter_queue(command), deadline)
-            .await?;
-        tracing::info!(%caller, queue = name.as_str(), "queue configs altered");
-        Ok(())
+        self.reconfigure(caller, authorize, (&queue, command), deadline)
+            .await
     }
 
     /// Returns a queue's own topic if nothing else uses it, unless it goes with the queue anyway.
