@@ -24,3 +24,5 @@ pub const MAX_FURTHER_KEYS: usize = 1000;
 pub const MAX_PLAIN_HEADERS: usize = 1000;
 /// Maximum memory of the messages in one open transaction.
 pub const MAX_TRANSACTION_BYTES: usize = 64 * 1024 * 1024;
+/// The number of waiting messages that a consumer without a prefetch counts as having room for.
+pub const UNLIMITED_CREDIT: u32 = 10_000;

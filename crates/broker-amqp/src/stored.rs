@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidelog_amqp::limits::UNLIMITED_CREDIT;
 use tidelog_amqp::method::Consume;
 use tidelog_broker::service::access::Operation;
 use tidelog_broker::service::exchanges::Attachment;
@@ -12,7 +13,7 @@ use tidelog_broker::service::queues::{Demand, Failures};
 use tidelog_cluster::queue::QueueImage;
 use tidelog_cluster::routing::{ConsumerState, MemoryQueueId};
 use tidelog_share::Receipt;
-use tidelog_share::command::Outcome;
+use tidelog_share::command::{Credit, Outcome};
 use tidelog_share::limits::MAX_ACQUIRED_RECORDS;
 use tidelog_share::report::Hindrance;
 use tidelog_types::{ErrorCode, HindranceKind, LeaderEpoch, Refusal};
@@ -60,7 +61,20 @@ pub(crate) async fn find(
         .find_queue(&client.caller, &client.vhost, name, operation)
 }
 
-pub(crate) async fn attach(client: &Client, consume: &Consume) -> Result<(Attachment, Worker), Refusal> {
+pub(crate) fn credit_of(prefetch: Option<u16>, priority: i32) -> Credit {
+    Credit {
+        records: prefetch.map_or(UNLIMITED_CREDIT, u32::from),
+        includes_held: prefetch.is_some(),
+        priority,
+        is_amqp: true,
+    }
+}
+
+pub(crate) async fn attach(
+    client: &Client,
+    consume: &Consume,
+    credit: Credit,
+) -> Result<(Attachment, Worker), Refusal> {
     let (caller, name) = (&client.caller, &consume.queue);
     let queue = find(client, name, Operation::Read).await?;
     // The worker comes first, because taking back an attachment would delete an auto-delete queue.
@@ -75,6 +89,14 @@ pub(crate) async fn attach(client: &Client, consume: &Consume) -> Result<(Attach
     let attachment = attaching.await?;
     if attachment.queue().id != worker.queue() {
         worker = client.queues.worker(caller, options(attachment.queue()))?;
+    }
+    // A publish may follow `consume-ok` sooner than the first request, which repeats the credit.
+    let settings = &attachment.queue().settings;
+    let needs_credit =
+        settings.max_length.is_some() || settings.time_to_live.is_some() || credit.priority != 0;
+    let is_active = *attachment.watch().borrow() == ConsumerState::Active;
+    if needs_credit && is_active {
+        let _ = Box::pin(worker.announce(credit)).await;
     }
     Ok((attachment, worker))
 }

@@ -145,6 +145,25 @@ pub struct Acquire {
     /// True if a queue with order per key may grant several records of one key. The worker must
     /// then handle them in order.
     pub keeps_key_together: bool,
+    /// Set for a consumer. A request without it ends the session's credit.
+    pub credit: Option<Credit>,
+}
+
+impl Acquire {
+    pub(crate) fn is_amqp(&self) -> bool {
+        self.credit.is_some_and(|credit| credit.is_amqp)
+    }
+}
+
+/// The room of a worker that asks again as soon as it can take more records (W15).
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Credit {
+    pub records: u32,
+    /// True if the records that the worker holds use up `records`, as with a prefetch.
+    pub includes_held: bool,
+    pub priority: i32,
+    /// See W4 and W16.
+    pub is_amqp: bool,
 }
 
 /// A worker's verdict on records of one hand-out.

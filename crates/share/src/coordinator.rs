@@ -238,12 +238,22 @@ impl Coordinator {
         let Some(queue) = self.queues.get_mut(&id) else {
             return;
         };
+        let now = self.now.unwrap_or_default();
         match note {
             Note::Wait(waiter) => {
                 queue.name(waiter.acquire.session, Arc::clone(&waiter.acquire.worker));
                 queue.waiters.add(*waiter);
             }
-            Note::EndWait(session) => queue.waiters.remove(session),
+            Note::EndWait(session) => {
+                queue.waiters.remove(session);
+                queue.consumers.renew(session, now);
+            }
+            Note::Credit(session, credit) => queue.set_credit(session, credit, now),
+            Note::Verdict(session) => queue.consumers.renew(session, now),
+            Note::HandOut(session) => queue
+                .consumers
+                .note_served(session, queue.acquired_by(session), now),
+            Note::Keep(session, records) => queue.consumers.keep_for(session, records),
             Note::Name(session, name) => queue.name(session, name),
             Note::Resumed(session) => queue.note_resumed(session),
             Note::Turn(partition) => queue.turn = Some(partition),
@@ -254,7 +264,6 @@ impl Coordinator {
             }
             Note::NothingToGrant => queue.should_grant = false,
             Note::Count(totals) => {
-                let now = self.now.unwrap_or_default();
                 if queue.meter.is_empty() {
                     self.metered.push_back((now + meter::MEMORY, id));
                 }
@@ -373,6 +382,11 @@ impl Machine for Coordinator {
             partition.list.start(now);
         }
         self.follow_all();
+        for (id, queue) in &mut self.queues {
+            queue
+                .consumers
+                .expect(self.metadata.routing.consumer_count(*id), now.monotonic);
+        }
     }
 
     fn decide(&self, command: &Command, now: Now) -> Decision {

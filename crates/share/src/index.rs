@@ -67,6 +67,8 @@ pub(crate) struct Index {
     pub(crate) expiries: BTreeSet<(i64, Offset)>,
     /// Not dead and not given back, even if the lock has ended.
     pub(crate) holders: BTreeSet<(SessionId, Grant, Offset)>,
+    /// The number of records on which each session holds a running lock.
+    pub(crate) held: BTreeMap<SessionId, u64>,
     /// Acquired for their last repetition.
     pub(crate) last_holders: BTreeSet<(SessionId, Offset)>,
     pub(crate) user_locks: UserLocks,
@@ -214,6 +216,9 @@ impl Index {
         }
         if let (Some(session), Some(grant)) = (state.holder, state.grant) {
             put(&mut self.holders, (session, grant, last), adds);
+            if is_acquired {
+                tally(&mut self.held, session, count);
+            }
             if is_acquired && state.deliveries > 1 && self.deliveries_left(state) == Some(0) {
                 put(&mut self.last_holders, (session, last), adds);
             }
@@ -222,11 +227,7 @@ impl Index {
             self.user_locks.file(actor, last, adds);
         }
         if is_acquired && self.rules.is_fair {
-            let load = self.loads.entry(lane.tenant).or_default();
-            count(load);
-            if *load == 0 {
-                self.loads.remove(&lane.tenant);
-            }
+            tally(&mut self.loads, lane.tenant, count);
         }
         self.touch(lane);
         put(&mut self.by_key, (key?, last), adds);
@@ -260,6 +261,15 @@ impl Index {
         if self.rules.is_fair {
             self.changed_tenants.insert(lane.tenant);
         }
+    }
+}
+
+/// Changes a count, and removes it at 0.
+fn tally<K: Ord + Copy>(counts: &mut BTreeMap<K, u64>, key: K, change: impl Fn(&mut u64)) {
+    let count = counts.entry(key).or_default();
+    change(count);
+    if *count == 0 {
+        counts.remove(&key);
     }
 }
 

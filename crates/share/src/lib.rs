@@ -9,7 +9,7 @@
 //! - `coordinator`: the [`Coordinator`], a state machine on `__share_group_state`
 //! - [`command`], [`report`]: its commands, effects and replies
 //! - [`record`], [`labels`], `filters`: what it stores
-//! - `list`, `partition`, `queue`, `waiters`, `unsent`: its state
+//! - `list`, `partition`, `queue`, `waiters`, `consumers`, `unsent`: its state
 //! - `index`, `line`, `tenants`, `user_locks`: find entries by their state, and order them
 //! - `decide`: one file for each kind of decision, made on a `draft` of a list
 //! - `schedule`: the work that it starts by itself
@@ -37,7 +37,8 @@
 //!   ended. Accepting twice is a success.
 //! - W3: Locks belong to a session. One that ends late cannot release what its worker got since.
 //! - W4: A record's last repetition goes alone to a session that holds nothing else, so that a
-//!   record that kills its worker takes no other along.
+//!   record that kills its worker takes no other along. AMQP's consumers are exempt, because they
+//!   may wait for further records before they acknowledge any.
 //! - W5: A delivery that no worker saw does not count.
 //! - W6: A lock never ends early, not even if the next coordinator's clock is two minutes ahead.
 //!   It begins when it is replicated. Only an operator, or its user's deletion, ends it sooner.
@@ -51,8 +52,12 @@
 //! - W13: A queue with nothing available scans ahead of the high watermark, so that a record and
 //!   its lock replicate at once. A read waits for the high watermark, and ends with the scan's
 //!   epoch.
-//! - W14: A maximum length counts the available records that no waiting worker takes. Beyond it,
-//!   those die that would go next.
+//! - W14: A maximum length counts the available records that no consumer has room for. Beyond it,
+//!   those of them die that would go next.
+//! - W15: New records are divided evenly among the workers with room, higher priorities first. A
+//!   *consumer* is a worker that reports its credit, and so counts between two requests too. Short
+//!   polls, and requests that keep a key together, take what they can.
+//! - W16: A record that an AMQP consumer has room for at its arrival does not expire on the way.
 //!
 //! # Invariants
 //!
@@ -64,7 +69,7 @@
 //! - Q6: No record comes before it is visible.
 //! - Q7: With order per key, no record overtakes an open one of its key.
 //! - Q8: A dead record leaves the list only after its copy is replicated.
-//! - Q9: A last repetition is alone with its worker.
+//! - Q9: A last repetition is alone with its worker, unless that is AMQP's.
 //! - Q11: If workers accept what they get, only dead records remain.
 //! - Q12: `retention.ms` deletes nothing that a holding queue has open.
 //! - Q13: No grant passes over a record that it could take and that ranks higher.
@@ -72,6 +77,7 @@
 mod arrivals;
 mod audit;
 pub mod command;
+mod consumers;
 mod coordinator;
 mod decide;
 pub mod digest;

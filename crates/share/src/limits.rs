@@ -25,6 +25,10 @@ pub const UNREADABLE_PAUSE: Duration = Duration::from_secs(1);
 /// Time for which a read waits for granted records that are still replicating (W13). A queue's
 /// shortest lock outlasts it.
 pub const REPLICATION_WAIT: Duration = Duration::from_millis(500);
+/// Time for which the room of a consumer counts although it does not ask for records (W15).
+pub const CREDIT_TERM: Duration = Duration::from_secs(5);
+/// Time for which other workers leave such a consumer its part of new records.
+pub const SHARE_TERM: Duration = Duration::from_millis(250);
 /// Maximum number of entries that one decision changes in bulk, which keeps it within one batch.
 pub const STEP_ENTRIES: usize = 2000;
 

@@ -152,14 +152,12 @@ impl List {
         self.index.holders.range(keys).map(|(_, _, last)| self.get(*last))
     }
 
-    /// Returns the running locks, each with its session and its number of records.
+    /// Returns the sessions with running locks, each with its number of records.
     pub(crate) fn locks(&self) -> impl Iterator<Item = (SessionId, u64)> {
-        self.index.holders.iter().filter_map(|(session, _, last)| {
-            let (span, state) = self.get(*last);
-            state
-                .is_acquired(self.index.now)
-                .then(|| (*session, span.count()))
-        })
+        self.index
+            .held
+            .iter()
+            .map(|(session, records)| (*session, *records))
     }
 
     /// True if the session works on the last repetition of a record (W4).

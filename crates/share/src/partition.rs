@@ -11,6 +11,7 @@ use tidelog_types::{BrokerId, LeaderEpoch, Offset};
 use crate::arrivals::Arrivals;
 use crate::audit::Audit;
 use crate::filters::Filters;
+use crate::ids::Span;
 use crate::limits::Limits;
 use crate::list::List;
 use crate::record::{Bounds, Change, FinishedEntry, Key, State};
@@ -40,6 +41,8 @@ pub(crate) struct Partition {
     pub(crate) refused_copies: (BTreeSet<Offset>, Duration),
     /// The end of the pause after a failed read (W10).
     pub(crate) unread_until: Option<Duration>,
+    /// The new records below this offset do not expire until this time (W16).
+    pub(crate) promised: Option<(Offset, Duration)>,
 }
 
 /// The partition according to the metadata.
@@ -203,6 +206,17 @@ impl Partition {
         let is_running_out = index.counts.available <= limits.lookahead_records / 2 || index.unblocked() == 0;
         let needs_newest = settings.ranking.lets_overtake() || kept_length(settings).is_some();
         (is_running_out || needs_newest) && self.list.entries().len() < max_entries
+    }
+
+    /// Returns the records whose time to live has ended, unless they are on their way (W16).
+    pub(crate) fn expired(&self, now_ms: i64) -> impl Iterator<Item = Span> {
+        let due = self.list.index().expiries.range(..=(now_ms, Offset::MAX));
+        due.filter_map(|(_, last)| match (self.list.get(*last), self.promised) {
+            ((span, state), Some((end, _))) if state.deliveries == 0 && state.visible.at_ms == 0 => {
+                span.overlap(Span::new(end, Offset::MAX))
+            }
+            ((span, _), _) => Some(span),
+        })
     }
 
     /// Returns the dead records, except those that the dead-letter topic has just refused.

@@ -8,6 +8,8 @@ use tidelog_cluster::image::ClusterImage;
 use tidelog_cluster::queue::QueueImage;
 use tidelog_types::{QueueId, TopicIdPartition};
 
+use crate::command::Credit;
+use crate::consumers::Consumers;
 use crate::ids::SessionId;
 use crate::index::Rules;
 use crate::meter::Meter;
@@ -29,6 +31,7 @@ pub(crate) struct Queue {
     /// Number of open entries in all partitions.
     pub(crate) entry_count: usize,
     pub(crate) waiters: Waiters,
+    pub(crate) consumers: Consumers,
     /// Empty without fair shares.
     pub(crate) tenants: Tenants,
     /// The workers' names. It may also have sessions that have ended.
@@ -130,14 +133,60 @@ impl Queue {
         let (longest, _) = indexes
             .filter(|(_, index)| !index.line.is_empty())
             .max_by_key(|(_, index)| index.counts.available)?;
-        (length > max_length).then(|| (longest, length - max_length))
+        let excess = length.checked_sub(max_length).filter(|excess| *excess > 0)?;
+        let surplus = self
+            .rooms()
+            .try_fold(excess, |left, (_, room)| left.checked_sub(room))?;
+        (surplus > 0 && !self.consumers.are_missing()).then_some((longest, surplus))
+    }
+
+    pub(crate) fn available(&self) -> u64 {
+        self.partitions
+            .values()
+            .map(|own| own.list.index().counts.available)
+            .sum()
     }
 
     /// Returns the number of records on which a session holds a running lock.
-    pub(crate) fn acquired_by(&self, session: SessionId, now: Duration) -> u64 {
-        let lists = self.partitions.values().map(|partition| &partition.list);
-        let held = lists.flat_map(|list| list.held_by_any(session..=session));
-        let running = held.filter(|(_, state)| state.is_acquired(now));
-        running.map(|(span, _)| span.count()).sum()
+    pub(crate) fn acquired_by(&self, session: SessionId) -> u64 {
+        held_in(&self.partitions, session)
     }
+
+    /// Returns the consumers that can take more records, each with their number (W15).
+    pub(crate) fn rooms(&self) -> impl Iterator<Item = (Credit, u64)> {
+        let max_locks = self.image.as_ref().map_or(0, |image| image.settings.max_locks);
+        let most = u64::from(max_locks) * self.partitions.len() as u64;
+        let known = self.consumers.known.iter();
+        known
+            .filter(|(session, one)| self.consumers.is_in_term(one) || self.waiters.get(**session).is_some())
+            .map(move |(session, one)| {
+                (
+                    one.credit,
+                    one.window.min(most).saturating_sub(self.acquired_by(*session)),
+                )
+            })
+            .filter(|(_, room)| *room > 0)
+    }
+
+    pub(crate) fn room(&self) -> u64 {
+        self.rooms().map(|(_, room)| room).sum()
+    }
+
+    pub(crate) fn set_credit(&mut self, session: SessionId, credit: Option<Credit>, now: Duration) {
+        if let Some(credit) = credit {
+            self.consumers
+                .prune(|other| self.waiters.get(other).is_some() || held_in(&self.partitions, other) > 0);
+            self.consumers
+                .set(session, credit, self.acquired_by(session), now);
+        } else if self.consumers.remove(session).is_some() && self.rooms().next().is_none() {
+            self.partitions.values_mut().for_each(|own| own.promised = None);
+        }
+    }
+}
+
+fn held_in(partitions: &BTreeMap<TopicIdPartition, Partition>, session: SessionId) -> u64 {
+    partitions
+        .values()
+        .filter_map(|own| own.list.index().held.get(&session))
+        .sum()
 }

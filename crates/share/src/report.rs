@@ -18,6 +18,8 @@ pub struct QueueReport {
     pub worker_count: u32,
     /// The first hundred of them, summed up by name.
     pub workers: Vec<WorkerReport>,
+    /// The number of records that consumers have room for.
+    pub room: u64,
     pub totals: Totals,
     /// The last seconds. `None` from an older coordinator.
     pub recent: Option<Period>,

@@ -38,6 +38,7 @@ impl Queue {
         if std::mem::take(&mut self.was_refused) {
             self.unwritable_until = Some(now + WRITE_RETRY);
         }
+        self.should_grant |= self.consumers.advance(now);
         for (id, partition) in &mut self.partitions {
             self.should_grant |= partition.advance(now);
             for (tenant, usage) in partition.list.take_changed_tenants() {
@@ -170,6 +171,10 @@ impl Queue {
                 partition.list.next_timer(),
                 expiry.map(|(at_ms, _)| monotonic_at(*at_ms, now)),
                 partition.unread_until,
+                partition
+                    .promised
+                    .filter(|_| expiry.is_some())
+                    .map(|(_, until)| until),
                 partition.next_audit(at),
                 Some(partition.scan.not_before),
                 Some(partition.copy.not_before),
@@ -177,7 +182,10 @@ impl Queue {
             ]
         });
         times
-            .chain([deadline])
+            .chain([
+                deadline,
+                self.consumers.next_check.filter(|_| self.available() > 0),
+            ])
             .flatten()
             .filter(|at| *at > now.monotonic)
             .min()
@@ -191,6 +199,7 @@ impl Partition {
         if self.refused_copies.1 <= now {
             self.refused_copies.0.clear();
         }
+        self.promised.take_if(|(_, until)| *until <= now);
         self.unread_until.take_if(|until| *until <= now).is_some() || has_woken
     }
 
@@ -216,11 +225,7 @@ impl Partition {
             return Some(Task::Clean(id));
         }
         let (settings, index) = (settings?, self.list.index());
-        let is_expired = index
-            .expiries
-            .first()
-            .is_some_and(|(at_ms, _)| *at_ms <= at.now.wall_ms);
-        if is_expired || !index.spent.is_empty() {
+        if self.expired(at.now.wall_ms).next().is_some() || !index.spent.is_empty() {
             return Some(Task::Expire(id));
         }
         if settings.drops_dead && !index.dead.is_empty() {

@@ -79,6 +79,17 @@ impl Prefetch {
         }
     }
 
+    /// Returns the most messages that a consumer may hold, or that one which is added next may.
+    pub fn limit(&self, consumer: Option<ConsumerId>) -> Option<u16> {
+        let own = consumer
+            .and_then(|id| self.consumers.get(&id))
+            .map_or(self.next_limit, |(_, own)| own.limit);
+        [own, self.shared.limit]
+            .into_iter()
+            .filter(|limit| *limit > 0)
+            .min()
+    }
+
     /// True if the shared prefetch has no room.
     pub fn is_used_up(&self) -> bool {
         self.shared.room() == 0

@@ -58,12 +58,13 @@ impl Session {
                         a Kafka client";
             return Err(ReplyCode::PreconditionFailed.because(text));
         }
-        if !matches!(
-            consume.arguments.view().get("x-priority"),
-            None | Some(Value::Integer(_))
-        ) {
-            return Err(ReplyCode::PreconditionFailed.because("invalid arg 'x-priority'; use an integer"));
-        }
+        let priority = match consume.arguments.view().get("x-priority") {
+            None => 0,
+            Some(Value::Integer(priority)) => priority.clamp(i32::MIN.into(), i32::MAX.into()) as i32,
+            Some(_) => {
+                return Err(ReplyCode::PreconditionFailed.because("invalid arg 'x-priority'; use an integer"));
+            }
+        };
         if consume.queue == REPLY_TO {
             return self.consume_replies(number, consume);
         }
@@ -77,12 +78,14 @@ impl Session {
             return self.consume_memory(number, consume, claim.id());
         }
         let client = Arc::clone(&self.client);
+        let prefetch = self.channel(number)?.rules.prefetch.limit(None);
+        let credit = stored::credit_of(prefetch.filter(|_| !consume.no_ack), priority);
         let work = async move {
-            let (attachment, worker) = stored::attach(&client, &consume).await?;
+            let (attachment, worker) = stored::attach(&client, &consume, credit).await?;
             Ok::<_, Refusal>((consume, attachment, worker))
         };
         self.long_call(number, work, move |session, (consume, attachment, worker)| {
-            session.start_feed(number, consume, attachment, worker)
+            session.start_feed(number, (consume, priority), attachment, worker)
         })
     }
 

@@ -110,7 +110,12 @@ impl Session {
         } else if let Some(queue) = memory {
             self.serve_from_memory(id, queue);
         } else {
-            self.fetch(id, credit);
+            let prefetch = channel
+                .rules
+                .prefetch
+                .limit(Some(id))
+                .filter(|_| consumer.needs_acks);
+            self.fetch(id, credit, prefetch);
         }
         if let Some(queue) = memory {
             self.announce(queue);

@@ -32,7 +32,7 @@ impl Session {
     pub(super) fn start_feed(
         &mut self,
         number: u16,
-        consume: Consume,
+        (consume, priority): (Consume, i32),
         attachment: Attachment,
         worker: Worker,
     ) -> Result<(), Error> {
@@ -40,6 +40,7 @@ impl Session {
         let (state, mut end, recall) = (attachment.watch(), attachment.watch(), CancellationToken::new());
         let feed = Feed {
             attachment,
+            priority,
             worker: None,
             recall: recall.clone(),
             losses: 0,
@@ -94,13 +95,14 @@ impl Session {
         }
     }
 
-    pub(super) fn fetch(&mut self, id: ConsumerId, credit: u32) {
+    pub(super) fn fetch(&mut self, id: ConsumerId, credit: u32, prefetch: Option<u16>) {
         let Some((number, feed)) = self.feed(id) else {
             return;
         };
         let Some(mut worker) = feed.worker.take() else {
             return;
         };
+        worker.set_credit(stored::credit_of(prefetch, feed.priority));
         let (recall, yields) = (feed.recall.clone(), mem::take(&mut feed.yields));
         let work = async move {
             if yields {

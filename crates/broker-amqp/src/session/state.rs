@@ -188,6 +188,7 @@ pub(super) enum Source {
 /// A consumer's link to a stored queue.
 pub(super) struct Feed {
     pub(super) attachment: Attachment,
+    pub(super) priority: i32,
     /// `None` while a job has it.
     pub(super) worker: Option<Worker>,
     /// Makes that job return the worker.

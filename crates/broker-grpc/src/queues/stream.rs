@@ -14,6 +14,7 @@ use tidelog_broker::service::queues::{Demand, QueueService};
 use tidelog_proto::v1;
 use tidelog_proto::v1::work_event::Event;
 use tidelog_share::SessionId;
+use tidelog_share::command::Credit;
 use tidelog_share::report::Hindrance;
 use tidelog_types::{ErrorCode, GroupId, Refusal};
 use tokio::sync::{Semaphore, mpsc, watch};
@@ -187,6 +188,10 @@ impl WorkStream {
                 wait,
                 ..Demand::default()
             };
+            worker.set_credit(Credit {
+                records: demand.max_records,
+                ..Credit::default()
+            });
             let hindrance = match worker.next(demand).await {
                 Ok(delivery) => {
                     failing_since = None;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use tidelog_fair::Party;
-use tidelog_share::command::{Acknowledgement, Acquire, Handout, Outcome};
+use tidelog_share::command::{Acknowledgement, Acquire, Credit, Handout, Outcome};
 use tidelog_share::dispatch::{self, Coverage};
 use tidelog_share::limits::{MAX_ACQUIRED_RECORDS, RESUME_WINDOW};
 use tidelog_share::{Grant, Receipt, Reply, Request, SessionId, Span};
@@ -92,6 +92,7 @@ impl Dispatcher {
             id: SessionId(rand::random::<u64>().max(1)),
             worker,
             actor: None,
+            credit: None,
             lock,
             open_grant: None,
             returns: None,
@@ -184,6 +185,8 @@ pub struct Session {
     id: SessionId,
     worker: Arc<str>,
     actor: Option<Arc<Actor>>,
+    /// See [`Acquire::credit`].
+    pub credit: Option<Credit>,
     lock: Option<Duration>,
     /// The grant under which the session may hold records that its worker has not got.
     open_grant: Option<Grant>,
@@ -296,6 +299,7 @@ impl Session {
             catch_up: demand.catch_up,
             actor: self.actor.clone(),
             keeps_key_together: demand.keeps_key_together,
+            credit: self.credit,
         }
     }
 
@@ -316,10 +320,11 @@ impl Session {
         }
     }
 
-    /// Ends an interrupted request, and gives back its records (W5). Cancel-safe.
+    /// Ends the credit and an interrupted request, and gives back its records (W5). Cancel-safe.
     pub async fn give_back(&mut self) {
         self.await_returns().await;
-        if let Some(grant) = self.open_grant.take() {
+        let notice = self.credit.take().map(|_| Grant(rand::random()));
+        if let Some(grant) = self.open_grant.take().or(notice) {
             let (own, queue, acquire) = (self.dispatcher.clone(), self.queue, self.repetition(grant));
             self.returns = Some(
                 self.dispatcher
@@ -485,6 +490,7 @@ const fn nothing() -> ReadResult {
 
 impl Drop for Session {
     fn drop(&mut self) {
+        self.credit = None;
         let repetition = self.open_grant.map(|grant| self.repetition(grant));
         let (dispatcher, queue, old) = (self.dispatcher.clone(), self.queue, self.id);
         let releases = self.is_stream && !(self.keeps_locks)();

@@ -134,6 +134,7 @@ fn end_of_wait(session: SessionId) -> Decision {
         catch_up: None,
         actor: None,
         keeps_key_together: false,
+        credit: None,
     })
 }
 

@@ -74,6 +74,9 @@ impl Builder<'_> {
             }
         }
         for (span, state) in changing {
+            if let Some(session) = state.holder.filter(|_| !renews) {
+                self.note(Note::Verdict(session));
+            }
             self.apply_outcome(settings, one.partition, span, state, &one.outcome);
         }
         Ok(())
@@ -164,6 +167,7 @@ impl Builder<'_> {
     ) -> u64 {
         let queue = self.context.queue;
         self.end_wait(settings, old);
+        self.note(Note::Credit(old, None));
         if new.is_some() {
             self.note(Note::Resumed(old));
         }

@@ -11,7 +11,7 @@ use tidelog_types::{Offset, TopicIdPartition};
 
 use crate::command::Acquire;
 use crate::ids::Span;
-use crate::limits::{Limits, MAX_ACQUIRED_RECORDS};
+use crate::limits::Limits;
 use crate::line::{Attempt, Lane};
 use crate::list::List;
 use crate::partition::Partition;
@@ -261,9 +261,15 @@ impl<'a> Stock<'a> {
 
     /// Takes the best records for a request. Among equals it uses as few partitions as possible,
     /// and their turns then come last.
-    pub(super) fn take(&mut self, acquire: &Acquire) -> Vec<Choice<'a>> {
-        let mut left = u64::from(acquire.max_records.clamp(1, MAX_ACQUIRED_RECORDS));
+    pub(super) fn take(&mut self, acquire: &Acquire, mut left: u64) -> Vec<Choice<'a>> {
         let (mut chosen, mut passed, mut current) = (Vec::new(), Vec::new(), None);
+        while left > 0
+            && acquire.is_amqp()
+            && let Some(choice) = self.take_last_chance(acquire)
+        {
+            chosen.push(choice);
+            left -= 1;
+        }
         let is_of_use = |pool: &Pool<'_>| pool.has_entries() && wanted(acquire, pool.id).is_some();
         while left > 0
             && self.pools.iter().rev().any(is_of_use)

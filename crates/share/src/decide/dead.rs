@@ -28,12 +28,14 @@ impl Builder<'_> {
             return;
         };
         let (index, now_ms) = (partition.list.index(), self.context.at.now.wall_ms);
-        let expired = index.expiries.range(..=(now_ms, Offset::MAX));
-        let expired = expired.map(|(_, last)| (*last, DeadCause::Expired));
-        let spent = index.spent.iter().map(|last| (*last, DeadCause::DeliveryLimit));
-        for (last, cause) in expired.chain(spent).take(STEP_ENTRIES) {
+        let expired = partition.expired(now_ms).map(|span| (span, DeadCause::Expired));
+        let spent = index
+            .spent
+            .iter()
+            .map(|last| (partition.list.get(*last).0, DeadCause::DeliveryLimit));
+        for (due, cause) in expired.chain(spent).take(STEP_ENTRIES) {
             // An entry can be both expired and spent, and must count once.
-            for (span, mut state) in self.list(id).within(partition.list.get(last).0) {
+            for (span, mut state) in self.list(id).within(due) {
                 self.mark_dead(span, &mut state, cause);
                 self.list(id).set(span, Some(state));
             }
@@ -53,8 +55,22 @@ impl Builder<'_> {
         else {
             return;
         };
-        for last in partition.list.index().line.head(STEP_ENTRIES.min(left as usize)) {
-            let (whole, state) = partition.list.get(last);
+        let room = self.context.queue.room();
+        let head = partition
+            .list
+            .index()
+            .line
+            .head(room as usize + STEP_ENTRIES.min(left as usize));
+        let head = head.iter().map(|last| partition.list.get(*last));
+        let records: u64 = head.clone().map(|(span, _)| span.count()).sum();
+        // The first records are on their way to consumers. The step must still get rid of some.
+        let mut spared = room.min(records.saturating_sub(left.min(STEP_ENTRIES as u64)));
+        let beyond = head.filter_map(|(whole, state)| {
+            let rest = whole.overlap(Span::new(whole.first + spared, Offset::MAX));
+            spared = spared.saturating_sub(whole.count());
+            Some((rest?, state))
+        });
+        for (whole, state) in beyond.take(STEP_ENTRIES) {
             let (span, mut state) = (whole.take(left), state.clone());
             self.mark_dead(span, &mut state, DeadCause::Overflow);
             self.list(id).set(span, Some(state));

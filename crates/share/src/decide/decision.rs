@@ -10,7 +10,7 @@ use tidelog_types::{LeaderEpoch, Offset, QueueId, Refusal, TopicIdPartition};
 
 use crate::arrivals::Mark;
 use crate::audit::Audit;
-use crate::command::{Effect, Reply};
+use crate::command::{Credit, Effect, Reply};
 use crate::draft::Draft;
 use crate::ids::{Place, RequestId, SessionId, Span};
 use crate::partition::{Job, Partition};
@@ -36,6 +36,12 @@ pub struct Decision {
 pub(crate) enum Note {
     Wait(Box<Waiter>),
     EndWait(SessionId),
+    Credit(SessionId, Option<Credit>),
+    /// The session has made room.
+    Verdict(SessionId),
+    HandOut(SessionId),
+    /// So many more records are kept for a consumer between two requests.
+    Keep(SessionId, u64),
     Name(SessionId, Arc<str>),
     Resumed(SessionId),
     Turn(TopicIdPartition),
@@ -57,6 +63,7 @@ pub(crate) enum PartitionNote {
     /// These dead records are not copied again until this time.
     RefusedCopies(Vec<Offset>, Duration),
     UnreadUntil(Duration),
+    Promise(Offset, Duration),
     CountedEnd(Offset),
     /// The marks of a scan, and the time in milliseconds since 1970.
     Marks(Vec<Mark>, i64),
@@ -83,6 +90,7 @@ impl PartitionNote {
                 refused.extend(offsets);
             }
             Self::UnreadUntil(until) => partition.unread_until = Some(until),
+            Self::Promise(end, until) => partition.promised = Some((end, until)),
             Self::CountedEnd(end) => partition.arrivals.counted_end = Some(end),
             Self::Marks(marks, now_ms) => {
                 if let Some((_, oldest)) = partition.list.entries().first_key_value() {

@@ -65,6 +65,7 @@ pub(super) fn queue(context: &Context<'_>, settings: &QueueSettings) -> QueueRep
         partitions: partitions.map(report).collect(),
         worker_count: sessions.len() as u32,
         workers: workers.into_values().take(MAX_WORKERS).collect(),
+        room: queue.room(),
         totals: queue.totals,
         recent: Some(queue.meter.recent(context.at.now)),
         metadata_index: context.at.metadata_index,

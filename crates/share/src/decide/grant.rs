@@ -10,6 +10,7 @@ use tidelog_types::mutant::{self, Mutant};
 
 use super::choose::{Choice, Stock, wanted};
 use super::decision::{Builder, Note};
+use super::divide::Division;
 use crate::command::{Acquire, AcquiredRange, Handout, Reply};
 use crate::ids::{RequestId, SessionId, Span};
 use crate::limits::{MAX_LOCK, STEP_ENTRIES};
@@ -33,6 +34,7 @@ impl Builder<'_> {
             return Err(refusals::resumed());
         }
         self.end_wait(settings, acquire.session);
+        self.note(Note::Credit(acquire.session, acquire.credit));
         let ranges = self.repeat(settings, acquire);
         if !ranges.is_empty() {
             self.note(Note::Name(acquire.session, acquire.worker.clone()));
@@ -162,23 +164,27 @@ impl Builder<'_> {
     fn hand_out(&mut self, settings: &QueueSettings) -> bool {
         let queue = self.context.queue;
         let mut stock = Stock::new(queue, settings, self.context.at.limits);
+        if stock.is_used_up() {
+            return false;
+        }
         let (loads, draining) = self.loads(&stock);
-        let mut entries = 0;
+        let (mut division, mut entries) = (Division::new(queue), 0);
         for waiter in queue.waiters.iter() {
             if stock.is_used_up() || entries >= STEP_ENTRIES {
                 break;
             }
             let (acquire, session) = (&waiter.acquire, waiter.acquire.session);
             let mut lists = queue.partitions.values().map(|partition| &partition.list);
-            if lists.any(|list| list.holds_last_chance(session)) {
+            let quota = division.quota(acquire);
+            if quota == 0 || (!acquire.is_amqp() && lists.any(|list| list.holds_last_chance(session))) {
                 continue;
             }
             let lock = acquire.lock.unwrap_or(settings.lock);
-            let is_free = loads.get(&session) == Some(&0);
+            let is_free = !acquire.is_amqp() && loads.get(&session) == Some(&0);
             let chosen = match is_free.then(|| stock.take_last_chance(acquire)).flatten() {
                 Some(alone) => vec![alone],
                 None if draining == Some(session) && stock.has_last_chance_for(acquire) => continue,
-                None => stock.take(acquire),
+                None => stock.take(acquire, quota),
             };
             let ranges: Vec<_> = chosen
                 .iter()
@@ -186,9 +192,14 @@ impl Builder<'_> {
                 .collect();
             if !ranges.is_empty() {
                 entries += ranges.len();
+                division.note_taken(session, ranges.iter().map(|range| range.span.count()).sum());
+                self.note(Note::HandOut(session));
                 let reply = self.acquired(settings, acquire, ranges);
                 self.respond_to(waiter, Ok(reply));
             }
+        }
+        for (session, records) in division.rest().take_while(|_| entries > 0) {
+            self.note(Note::Keep(session, records));
         }
         if let Some(partition) = stock.turn {
             self.note(Note::Turn(partition));
@@ -205,11 +216,18 @@ impl Builder<'_> {
         if !stock.has_last_chances() {
             return (BTreeMap::new(), None);
         }
-        let (queue, now) = (self.context.queue, self.context.at.now.monotonic);
+        let queue = self.context.queue;
+        let load = |acquire: &Acquire| {
+            if acquire.is_amqp() {
+                0
+            } else {
+                queue.acquired_by(acquire.session)
+            }
+        };
         let acquires = queue.waiters.iter().map(|waiter| &waiter.acquire);
         let loads: BTreeMap<_, _> = acquires
             .filter(|acquire| stock.has_last_chance_for(acquire))
-            .map(|acquire| (acquire.session, queue.acquired_by(acquire.session, now)))
+            .map(|acquire| (acquire.session, load(acquire)))
             .collect();
         let fewest = loads.iter().min_by_key(|(_, load)| **load);
         let draining = fewest.filter(|(_, load)| **load > 0).map(|(session, _)| *session);

@@ -1,6 +1,7 @@
 //! Turns a command into a decision.
 //!
 //! - `grant`: hands out records to waiting workers
+//! - `divide`: limits the part of each worker
 //! - `choose`: picks those records
 //! - `acknowledge`: workers' verdicts, and the end of their sessions
 //! - `revoke`: ends the locks of deleted users, or of one worker
@@ -19,6 +20,7 @@ mod choose;
 mod dead;
 mod decision;
 mod describe;
+mod divide;
 mod grant;
 mod measure;
 mod revoke;

@@ -9,6 +9,7 @@ use tidelog_types::{Offset, Refusal, TopicIdPartition};
 
 use super::decision::{Builder, PartitionNote};
 use crate::command::Effect;
+use crate::limits::CREDIT_TERM;
 use crate::partition::{Job, Source};
 use crate::record::{Bounds, Change, State, Visibility};
 use crate::scan::{Scan, ScanResult, ScanStart};
@@ -102,6 +103,36 @@ impl Builder<'_> {
         }
     }
 
+    /// Spares the arriving records from expiry, as far as AMQP's consumers have room (W16).
+    fn promise(&mut self, id: TopicIdPartition, found: &ScanResult) {
+        let (queue, now) = (self.context.queue, self.context.at.now);
+        let oldest_ms = now.wall_ms - CREDIT_TERM.as_millis() as i64;
+        let ends_soon = |at_ms| at_ms < now.wall_ms + CREDIT_TERM.as_millis() as i64;
+        if !found
+            .runs
+            .iter()
+            .any(|run| run.expires_at_ms.is_some_and(ends_soon))
+            || found.marks.iter().any(|mark| mark.since_ms < oldest_ms)
+        {
+            return;
+        }
+        let room: u64 = queue
+            .rooms()
+            .filter(|(credit, _)| credit.is_amqp)
+            .map(|(_, room)| room)
+            .sum();
+        let arrivals = found.runs.iter().flat_map(|run| run.span.offsets());
+        if let Some(last) = arrivals
+            .take(room.saturating_sub(queue.available()) as usize)
+            .last()
+        {
+            self.note_partition(
+                id,
+                PartitionNote::Promise(last.next(), now.monotonic + CREDIT_TERM),
+            );
+        }
+    }
+
     pub(super) fn take_over(&mut self, id: TopicIdPartition, job: u64, result: &Result<ScanResult, Refusal>) {
         let Some(partition) = self.partition(id) else {
             return;
@@ -160,6 +191,9 @@ impl Builder<'_> {
             self.set_bounds(id, bounds);
         }
         self.count_scanned(id, partition, found);
+        if partition.is_caught_up {
+            self.promise(id, found);
+        }
         for run in &found.runs {
             let state = State {
                 visible: Visibility::at(run.visible_at_ms, at.now),

@@ -2,6 +2,7 @@
 
 mod ahead;
 mod audits;
+mod credit;
 mod following;
 mod invariants;
 mod lifecycle;

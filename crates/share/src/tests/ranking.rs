@@ -104,6 +104,14 @@ fn key_waits_for_its_oldest_record_also_after_a_failover() {
 }
 
 #[test]
+fn long_poll_gets_the_records_of_a_key_together() {
+    let mut rig = with_keys(&[(ORDER, "key")], &["a", "a", "a"]);
+    let mut request = together(&mut rig, 1);
+    request.wait = LOCK;
+    assert_eq!(offsets(&rig.receive_by(request)), [0, 1, 2]);
+}
+
+#[test]
 fn ended_lock_cannot_begin_again_behind_another_worker() {
     let mut rig = with_keys(&[(ORDER, "key")], &["a", "a", "b", "a"]);
     let request = together(&mut rig, 1);

@@ -13,7 +13,7 @@ use tidelog_types::{
     Refusal, TopicId, TopicIdPartition, queue_partition,
 };
 
-use crate::command::{Acknowledgement, Acquire, DeadLetters, Handout, Outcome};
+use crate::command::{Acknowledgement, Acquire, Credit, DeadLetters, Handout, Outcome};
 use crate::digest::Digest;
 use crate::labels::hash;
 use crate::report::{Counts, Phase, QueueReport};
@@ -311,7 +311,33 @@ impl Rig {
             catch_up: None,
             actor: None,
             keeps_key_together: false,
+            credit: None,
         }
+    }
+
+    /// Lets an AMQP consumer ask for as many records as its prefetch.
+    pub(super) fn consume(&mut self, session: u64, prefetch: u32, priority: i32) -> (RequestId, Grant) {
+        let credit = Some(Credit {
+            records: prefetch,
+            includes_held: true,
+            priority,
+            is_amqp: true,
+        });
+        let acquire = Acquire {
+            wait: LOCK,
+            credit,
+            ..self.acquire(session, prefetch)
+        };
+        let grant = acquire.grant;
+        (self.send(Request::Acquire(acquire)), grant)
+    }
+
+    /// Returns what such a request has got, unless it still waits.
+    pub(super) fn consumed(&mut self, (id, grant): (RequestId, Grant)) -> Option<Receipts> {
+        let Ok(Reply::Handout(acquired)) = self.reply(id)? else {
+            panic!("another reply");
+        };
+        Some(Receipts { grant, acquired })
     }
 
     pub(super) fn receive(&mut self, session: u64, max_records: u32) -> Receipts {

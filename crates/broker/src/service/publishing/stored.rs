@@ -182,8 +182,7 @@ impl Driver {
         let Some((max_length, queue)) = queue.as_deref().and_then(limit_of).zip(queue) else {
             return Ok(u64::MAX);
         };
-        let counts = self.context.queues.exact_counts(&queue).await?;
-        Ok(max_length.saturating_sub(counts.available))
+        self.context.queues.room(&queue, max_length).await
     }
 
     /// Builds a batch and sends it once. Between attempts it takes no memory.

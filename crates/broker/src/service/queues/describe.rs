@@ -177,6 +177,14 @@ fn counts_of(report: &PartitionReport, readable: &Readable) -> Counts {
     }
 }
 
+pub(super) fn sum_of(report: &QueueReport, readable: &Readable) -> Counts {
+    let mut counts = Counts::default();
+    for partition in &report.partitions {
+        counts += counts_of(partition, readable);
+    }
+    counts
+}
+
 /// Returns the name of a partition of the queue whose leader did not answer.
 pub(super) fn unanswered(image: &ClusterImage, queue: &QueueImage, readable: &Readable) -> Option<String> {
     let topics = queue.topics.iter().filter_map(|topic| image.topic(topic.id));
@@ -495,11 +503,7 @@ impl QueueService {
         readable: &Readable,
         patience: Duration,
     ) -> Result<Counts, Refusal> {
-        let mut counts = Counts::default();
-        for partition in &self.report(queue, patience).await?.partitions {
-            counts += counts_of(partition, readable);
-        }
-        Ok(counts)
+        Ok(sum_of(&self.report(queue, patience).await?, readable))
     }
 
     /// Asks the leaders of these queues' partitions. Those that do not answer are left out.

@@ -9,6 +9,7 @@ use tidelog_share::report::Counts;
 use tidelog_types::{GroupId, Refusal};
 use tokio::time::{Instant, sleep};
 
+use super::describe::sum_of;
 use super::{PATIENCE, QueueService, Readable, authorize_topics};
 use crate::service::Caller;
 use crate::service::access::Operation;
@@ -28,9 +29,16 @@ impl QueueService {
         self.counts_after_letters(&queue).await
     }
 
-    pub(in crate::service) async fn exact_counts(&self, queue: &Arc<QueueImage>) -> Result<Counts, Refusal> {
+    /// Returns how many more records a queue of this maximum length takes.
+    pub(in crate::service) async fn room(
+        &self,
+        queue: &Arc<QueueImage>,
+        max_length: u64,
+    ) -> Result<u64, Refusal> {
         let readable = self.scan_to_end(queue).await?;
-        self.counts(queue, &readable, PATIENCE).await
+        let report = self.report(queue, PATIENCE).await?;
+        let counts = sum_of(&report, &readable);
+        Ok((max_length + report.room).saturating_sub(counts.available))
     }
 
     /// Also gives dead records a moment to reach their exchange. A client that misses a message

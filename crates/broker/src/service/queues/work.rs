@@ -7,6 +7,7 @@ use std::time::Duration;
 use tidelog_cluster::image::ClusterImage;
 use tidelog_cluster::queue::QueueImage;
 use tidelog_fair::Lease;
+use tidelog_share::command::Credit;
 use tidelog_share::labels::PRIORITY_HEADER;
 use tidelog_share::limits::{MAX_ACQUIRED_RECORDS, MAX_HELD_RECEIPTS, MAX_LOCK};
 use tidelog_share::report::Hindrance;
@@ -236,6 +237,25 @@ impl Worker {
 
     pub const fn session(&self) -> SessionId {
         self.session.id()
+    }
+
+    /// Makes the worker a consumer, from its next request on.
+    pub const fn set_credit(&mut self, credit: Credit) {
+        self.session.credit = Some(credit);
+    }
+
+    /// Applies the queue's limits to the records so far, and then reports the credit at once.
+    pub async fn announce(&mut self, credit: Credit) -> Result<(), Refusal> {
+        let image = self.authorize(None)?;
+        self.service.scan_to_end(self.current(&image)?).await?;
+        self.has_caught_up = true;
+        self.set_credit(credit);
+        self.next(Demand {
+            only: Some(Vec::new()),
+            ..Demand::default()
+        })
+        .await
+        .map(drop)
     }
 
     /// Waits for records. The result may be empty before the wait is over. After a retriable error

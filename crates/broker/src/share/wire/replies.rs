@@ -244,6 +244,7 @@ fn queue_to(report: QueueReport) -> peer::ShareQueueReport {
     peer::ShareQueueReport {
         partitions: report.partitions.into_iter().map(partition).collect(),
         worker_count: report.worker_count,
+        room: report.room,
         workers: report.workers.into_iter().map(worker).collect(),
         deliveries: report.totals.flow.deliveries,
         accepted: report.totals.flow.accepted,
@@ -287,6 +288,7 @@ fn queue_from(report: peer::ShareQueueReport) -> Option<QueueReport> {
             .map(partition)
             .collect::<Option<_>>()?,
         worker_count: report.worker_count,
+        room: report.room,
         workers: report.workers.into_iter().map(worker).collect(),
         metadata_index: MetadataIndex(report.metadata_index),
         recent: report.recent.map(period_from),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tidelog_proto::internal::v1::share_decide::Request as Wire;
 use tidelog_proto::internal::v1::{self as peer, ShareOutcome, ShareRange, ShareRanges};
-use tidelog_share::command::{Acknowledgement, Acquire, DeadAction, Outcome};
+use tidelog_share::command::{Acknowledgement, Acquire, Credit, DeadAction, Outcome};
 use tidelog_share::peek::{Peek, States};
 use tidelog_share::{Grant, Request, SessionId};
 use tidelog_types::LeaderEpoch;
@@ -35,6 +35,12 @@ pub(super) fn to(request: Request) -> Wire {
             only: acquire.only.map(|only| list_to(only, range_to)),
             catch_up: acquire.catch_up.map(|ends| list_to(ends, position_to)),
             actor: acquire.actor.as_deref().map(actors::encode),
+            credit: acquire.credit.map(|one| peer::ShareCredit {
+                records: one.records,
+                includes_held: one.includes_held,
+                priority: one.priority,
+                is_amqp: one.is_amqp,
+            }),
             keeps_key_together: acquire.keeps_key_together,
         }),
         Request::Acknowledge(all) => Wire::Acknowledge(peer::ShareAcknowledgements {
@@ -161,6 +167,12 @@ fn acquire_from(acquire: peer::ShareAcquire) -> Option<Acquire> {
         wait: duration(acquire.wait_ms),
         worker: acquire.worker.into(),
         actor: actors::decode(acquire.actor).ok()?,
+        credit: acquire.credit.map(|one| Credit {
+            records: one.records,
+            includes_held: one.includes_held,
+            priority: one.priority,
+            is_amqp: one.is_amqp,
+        }),
         keeps_key_together: acquire.keeps_key_together,
         only: match acquire.only {
             Some(only) => Some(list_from(&only, range_from)?),

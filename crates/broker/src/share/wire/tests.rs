@@ -1,7 +1,7 @@
 use std::time::Duration;
 
 use tidelog_cluster::queue::Filter;
-use tidelog_share::command::{Acknowledgement, Acquire, AcquiredRange, DeadAction, Handout, Outcome};
+use tidelog_share::command::{Acknowledgement, Acquire, AcquiredRange, Credit, DeadAction, Handout, Outcome};
 use tidelog_share::peek::{Peek, PeekPage, States};
 use tidelog_share::record::{DeadCause, Disposition};
 use tidelog_share::report::{
@@ -37,6 +37,12 @@ fn requests() -> Vec<Request> {
                 known_at: 5,
             })),
             keeps_key_together: true,
+            credit: Some(Credit {
+                records: 9,
+                includes_held: true,
+                priority: -1,
+                is_amqp: true,
+            }),
             session: SessionId(1),
             grant: Grant(2),
             max_records: 3,
@@ -220,6 +226,7 @@ fn replies() -> Vec<Reply> {
         }],
         metadata_index: MetadataIndex(9),
         worker_count: 6,
+        room: 3,
         workers: vec![WorkerReport {
             name: "billing".into(),
             sessions: 7,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidelog_history::event::{self, CommitResult, Place, QueueEvent, QueueMessage, Session};
-use tidelog_share::command::{Acknowledgement, Acquire, Handout, Outcome};
+use tidelog_share::command::{Acknowledgement, Acquire, Credit, Handout, Outcome};
 use tidelog_share::limits::REPLICATION_WAIT;
 use tidelog_share::report::Hindrance;
 use tidelog_share::{Grant, Receipt, Reply, Request, SessionId, dispatch};
@@ -126,6 +126,10 @@ impl Dispatcher {
             catch_up: None,
             actor: None,
             keeps_key_together: !session.0.is_multiple_of(3),
+            credit: session.0.is_multiple_of(2).then(|| Credit {
+                records: max_records,
+                ..Credit::default()
+            }),
         }
     }
 
@@ -163,6 +167,7 @@ impl Dispatcher {
         let again = Acquire {
             only: Some(Vec::new()),
             wait: Duration::ZERO,
+            credit: None,
             ..acquire
         };
         self.add(Request::Acquire(again), purpose, Duration::ZERO);

@@ -1,0 +1,103 @@
+//! Divides the available records among the workers that have room for them (W15).
+
+use std::collections::BTreeMap;
+
+use crate::command::Acquire;
+use crate::ids::SessionId;
+use crate::limits::MAX_ACQUIRED_RECORDS;
+use crate::queue::Queue;
+
+/// The division of one decision. The waiting workers take their parts in turn.
+pub(super) struct Division<'a> {
+    queue: &'a Queue,
+    /// The records that are kept for no worker. `None` if a backlog has enough for all.
+    free: Option<u64>,
+    /// Number of workers that have not had their turn.
+    takers: u64,
+    /// If consumers differ in priority: for each, their room and the number of those that have any.
+    ranks: BTreeMap<i32, (u64, u64)>,
+}
+
+impl<'a> Division<'a> {
+    pub(super) fn new(queue: &'a Queue) -> Self {
+        let mut supply = Some(0);
+        for partition in queue.partitions.values() {
+            if let records @ 1.. = partition.list.index().unblocked() {
+                supply = supply.filter(|_| partition.is_caught_up).map(|sum| sum + records);
+            }
+        }
+        let mut ranks = BTreeMap::<_, (u64, u64)>::new();
+        for (credit, room) in queue
+            .consumers
+            .are_ranked()
+            .then(|| queue.rooms())
+            .into_iter()
+            .flatten()
+        {
+            let rank = ranks.entry(credit.priority).or_default();
+            *rank = (rank.0 + room, rank.1 + 1);
+        }
+        if ranks.len() == 1 {
+            ranks.clear();
+        }
+        let shares = queue.consumers.shares.values();
+        let kept: u64 = shares.clone().map(|share| share.records).sum();
+        Self {
+            queue,
+            free: supply.map(|supply| supply.saturating_sub(kept)),
+            takers: (queue.waiters.count() + shares.filter(|share| share.room > 0).count()) as u64,
+            ranks,
+        }
+    }
+
+    /// Begins a waiting worker's turn, and returns the most records that it may take.
+    pub(super) fn quota(&mut self, acquire: &Acquire) -> u64 {
+        let wanted = acquire.max_records.clamp(1, MAX_ACQUIRED_RECORDS).into();
+        let mut takers = self.takers;
+        self.takers -= 1;
+        // An empty answer to a short poll means that no record is available.
+        let waits = !acquire.wait.is_zero() && acquire.catch_up.is_none();
+        // The supply leaves out the records that follow another of their key.
+        let Some(mut free) = self.free.filter(|_| waits && !acquire.keeps_key_together) else {
+            return wanted;
+        };
+        let priority = acquire.credit.map_or(0, |credit| credit.priority);
+        for (rank, (room, count)) in self.ranks.range_mut(priority..) {
+            if *rank > priority {
+                free = free.saturating_sub(*room);
+            } else {
+                (takers, *count) = ((*count).max(1), count.saturating_sub(1));
+            }
+        }
+        (self.kept_for(acquire.session) + free.div_ceil(takers)).min(wanted)
+    }
+
+    pub(super) fn note_taken(&mut self, session: SessionId, records: u64) {
+        let kept = self.kept_for(session);
+        self.free = self.free.map(|free| (free + kept).saturating_sub(records));
+    }
+
+    /// Returns the records to keep for each consumer that is between two requests.
+    pub(super) fn rest(self) -> impl Iterator<Item = (SessionId, u64)> + 'a {
+        let (mut free, mut takers) = (
+            self.free.filter(|_| self.ranks.is_empty()).unwrap_or(0),
+            self.takers,
+        );
+        let shares = self.queue.consumers.shares.iter();
+        shares
+            .filter(|(_, share)| share.room > 0)
+            .map_while(move |(session, share)| {
+                let records = free.div_ceil(takers).min(share.room);
+                (free, takers) = (free - records, takers - 1);
+                (records > 0).then_some((*session, records))
+            })
+    }
+
+    fn kept_for(&self, session: SessionId) -> u64 {
+        self.queue
+            .consumers
+            .shares
+            .get(&session)
+            .map_or(0, |share| share.records)
+    }
+}

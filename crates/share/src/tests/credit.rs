@@ -1,0 +1,127 @@
+//! Consumers, whose room counts between two requests.
+
+use std::time::Duration;
+
+use tidelog_cluster::queue::QueueSettings;
+
+use super::RELEASE;
+use super::rig::Rig;
+use crate::command::Outcome;
+use crate::limits::{CREDIT_TERM, SHARE_TERM};
+use crate::record::DeadCause;
+use crate::report::Phase;
+use crate::{Grant, RequestId};
+
+fn count(rig: &mut Rig, request: (RequestId, Grant)) -> usize {
+    rig.consumed(request).map_or(0, |got| got.records().len())
+}
+
+/// Returns a queue whose consumer has got a first record, and has room for nine more.
+fn between_requests(settings: QueueSettings) -> Rig {
+    let mut rig = Rig::new(settings, 0);
+    rig.consume(1, 10, 0);
+    rig.publish(1);
+    rig
+}
+
+fn short() -> QueueSettings {
+    QueueSettings {
+        max_length: Some(2),
+        ..QueueSettings::default()
+    }
+}
+
+#[test]
+fn burst_is_divided_also_among_consumers_between_requests() {
+    let mut rig = Rig::new(QueueSettings::default(), 0);
+    let first = [1, 2, 3, 4].map(|session| rig.consume(session, 250, 0));
+    rig.publish(2);
+    rig.publish(98);
+    assert_eq!(first.map(|request| count(&mut rig, request)), [1, 1, 25, 25]);
+    let second = [4, 3, 2, 1].map(|session| rig.consume(session, 250, 0));
+    assert_eq!(second.map(|request| count(&mut rig, request)), [0, 0, 24, 24]);
+}
+
+#[test]
+fn part_of_a_silent_consumer_goes_to_short_polls_at_once_and_to_others_soon() {
+    let mut rig = between_requests(QueueSettings::default());
+    rig.consume(2, 10, 0);
+    rig.publish(8);
+    let again = rig.consume(2, 10, 0);
+    assert_eq!(rig.receive(3, 1).records(), [(5, 1)]);
+    assert_eq!(count(&mut rig, again), 0);
+    rig.pass(SHARE_TERM);
+    assert_eq!(count(&mut rig, again), 3);
+}
+
+#[test]
+fn lower_priority_gets_only_what_the_higher_has_no_room_for() {
+    let mut rig = Rig::new(QueueSettings::default(), 0);
+    let requests = [rig.consume(1, 100, 0), rig.consume(2, 10, 5)];
+    rig.publish(4);
+    rig.publish(9);
+    assert_eq!(requests.map(|request| count(&mut rig, request)), [3, 4]);
+}
+
+#[test]
+fn length_spares_the_first_records_until_the_credit_ends() {
+    for cancels in [false, true] {
+        let mut rig = between_requests(short());
+        rig.publish(12);
+        assert_eq!(
+            (rig.counts(), rig.phase(10)),
+            ([11, 1, 0, 1], Phase::Dead(DeadCause::Overflow))
+        );
+        if cancels {
+            rig.receive(1, 1);
+        } else {
+            rig.pass(CREDIT_TERM);
+        }
+        assert_eq!(rig.counts()[0], 2);
+    }
+}
+
+#[test]
+fn accept_gives_a_full_consumer_room_before_its_request() {
+    let mut rig = Rig::new(short(), 1);
+    let request = rig.consume(1, 1, 0);
+    let held = rig.consumed(request).unwrap();
+    rig.pass(2 * CREDIT_TERM);
+    assert!(rig.ack(&held, 0, Outcome::Accept));
+    rig.publish(3);
+    assert_eq!(rig.counts(), [3, 0, 0, 0]);
+}
+
+#[test]
+fn only_records_beyond_the_room_expire_on_arrival() {
+    let mut rig = between_requests(QueueSettings {
+        time_to_live: Some(Duration::ZERO),
+        ..QueueSettings::default()
+    });
+    rig.publish(12);
+    rig.pass(Duration::from_secs(1));
+    assert_eq!(rig.counts(), [9, 1, 0, 3]);
+    let held = rig.receive(2, 1);
+    assert!(rig.ack(&held, 1, RELEASE));
+    assert_eq!(rig.phase(1), Phase::Dead(DeadCause::Expired));
+    rig.pass(CREDIT_TERM);
+    assert_eq!(rig.counts(), [0, 1, 0, 12]);
+}
+
+#[test]
+fn last_repetition_holds_up_no_amqp_consumer() {
+    let mut rig = Rig::new(
+        QueueSettings {
+            delivery_limit: Some(2),
+            ..QueueSettings::default()
+        },
+        3,
+    );
+    let held = rig.receive(1, 3);
+    assert!(rig.ack(&held, 1, RELEASE) && rig.ack(&held, 2, RELEASE));
+    for expected in [&[(1, 2), (2, 2), (3, 1)][..], &[(4, 1)]] {
+        rig.publish(1);
+        let request = rig.consume(1, 10, 0);
+        assert_eq!(rig.consumed(request).unwrap().records(), expected);
+    }
+}
