@@ -130,6 +130,13 @@ groups:
           summary: A queue has dead records that wait to be redriven or discarded.
           docs: docs/using/queues.md#dead-letters
 
+      - alert: TidelogQueueLostRecords
+        expr: sum by (job, reason) (increase(tidelog_queue_lost_records_total[1h])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: A queue has dropped records, and no user asked for that. The brokers' logs name it.
+          docs: docs/using/queues.md#dropped-messages
+
       - alert: TidelogQueueListFull
         expr: max by (job, sharegroup) (tidelog_sharegroup_list_full) > 0
         for: 5m

@@ -223,6 +223,18 @@ tests:
           - {labels: '{alertname="TidelogQueueHasDeadLetters", job="tidelog", sharegroup="payment"}', value: 1}
           - {labels: '{alertname="TidelogQueueHasDeadLetters", job="tidelog", sharegroup="mail"}', value: 1}
 
+  - name: QueueLostRecords
+    interval: 1m
+    input_series:
+      - {series: 'up{job="tidelog", instance="a"}', values: 1x60}
+      - {series: 'tidelog_queue_lost_records_total{job="tidelog", instance="a", reason="no_route"}', values: 0x9 1x50}
+      - {series: 'tidelog_queue_lost_records_total{job="tidelog", instance="a", reason="deleted"}', values: 7x60}
+    promql_expr_test:
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 45m
+        exp_samples:
+          - {labels: '{alertname="TidelogQueueLostRecords", job="tidelog", reason="no_route"}', value: 1}
+
   - name: QueueListFull
     interval: 1m
     input_series:

@@ -15,6 +15,7 @@ pub(crate) struct AmqpMetrics {
     pub(crate) refused: Counter,
     pub(crate) delivered: Counter,
     pub(crate) failed_renewals: Counter,
+    pub(crate) dropped: Family<[(&'static str, &'static str); 1], Counter>,
     errors: Family<[(&'static str, &'static str); 1], Counter>,
 }
 
@@ -57,10 +58,13 @@ impl AmqpMetrics {
                 "amqp_failed_renewals",
                 "Failed renewals of the lock of an unacknowledged message",
             ),
+            dropped: Family::default(),
             errors: Family::default(),
         };
         let help = "AMQP channels and connections that this broker closed, by reply code";
         metrics.register("amqp_errors", help, all.errors.clone());
+        let help = "Messages that left an exclusive queue, and that no consumer or other queue took";
+        metrics.register("amqp_dropped_messages", help, all.dropped.clone());
         all
     }
 

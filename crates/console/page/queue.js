@@ -50,6 +50,15 @@ const backlogChart = (page, history, { available, acquired, delayed }) => {
   return chart(page, 'Backlog', [['unfinished records', history]], options);
 };
 
+/** @type {(page: Page, queue: Description) => unknown} */
+const drops = (page, queue) => {
+  const all = Object.entries(queue.dropped);
+  /** @type {(entry: [string, number]) => unknown[]} */
+  const row = ([reason, records]) => [reason.replace('_', ' '), count(records)];
+  const columns = [['Reason'], ['Records', 'n']];
+  return all.length > 0 && [h('h2', {}, 'Dropped'), longTable(page, 'Dropped records', columns, all, row)];
+};
+
 /** @type {(page: Page, name: string) => Tab} */
 const activity = (page, name) => {
   const find = finder(page, name);
@@ -67,6 +76,7 @@ const activity = (page, name) => {
       h('div', {}, find.draw(found, queue)),
       h('div', { class: 'three' }, queue.rates && rateCharts(page, queue.history)),
       h('div', {}, backlogChart(page, backlog, queue)),
+      h('div', {}, drops(page, queue)),
       h('h2', {}, 'Workers'),
       h('div', {}, workers(page, queue)),
       h('h2', {}, 'Partitions'),

@@ -10,7 +10,11 @@ import { dialog, lag, listing, table } from './table.js';
 import { count, duration, rate } from './text.js';
 
 /** @type {Record<string, string>} */
-const CONDITIONS = { dead_letters_unread: 'unread dead letters', no_owner: 'no owner' };
+const CONDITIONS = {
+  dead_letters_unread: 'unread dead letters',
+  no_owner: 'no owner',
+  records_lost: 'lost records',
+};
 
 /** @type {(page: Page, topic?: string) => void} */
 const createQueue = (page, topic) => {

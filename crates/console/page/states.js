@@ -45,6 +45,7 @@
  *   partitions: Partition[], workers: Worker[], history: Rates[], source_queues: string[],
  *   configs: Record<string, string>, default_configs: Record<string, string>, owner: string | null,
  *   has_own_dead_letters: boolean, hasOnTopic: (operation: string) => boolean,
+ *   dropped: Record<string, number>,
  * }} Description
  */
 

@@ -7,6 +7,7 @@ use tidelog_types::{
     Actor, LeaderEpoch, Offset, PartitionIndex, QueueId, Refusal, TopicIdPartition, TopicName,
 };
 
+use crate::drops::DropReason;
 use crate::ids::{Grant, Place, RequestId, SessionId, Span};
 use crate::labels::Labels;
 use crate::peek::{Peek, PeekPage};
@@ -213,7 +214,7 @@ pub enum CopyResult {
     /// The queues of the dead-letter exchange have their copies.
     Forwarded,
     /// The dead-letter exchange has no queue that takes the record.
-    Dropped,
+    Dropped(DropReason),
     /// The original has been deleted.
     Missing,
     /// The topic did not take the copy. It is tried again after a minute.
@@ -272,9 +273,10 @@ pub enum Effect {
     },
     /// Cancels the running scan of a place.
     Forget(Place),
-    /// Open records were deleted. The driver logs this.
+    /// Records were dropped, and no user asked for that. The driver reports it.
     Lost {
-        place: Place,
+        queue: QueueId,
+        reason: DropReason,
         records: u64,
     },
 }

@@ -262,12 +262,13 @@ impl Coordinator {
                     queue.tenants.note_served(tenant);
                 }
             }
+            Note::Loss(reason) => queue.loss = Some((reason, now)),
             Note::NothingToGrant => queue.should_grant = false,
             Note::Count(totals) => {
                 if queue.meter.is_empty() {
                     self.metered.push_back((now + meter::MEMORY, id));
                 }
-                queue.totals += totals;
+                queue.totals += *totals;
                 queue.meter.add(totals.flow, now);
             }
             Note::Partition(partition, note) => {

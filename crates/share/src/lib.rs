@@ -7,7 +7,7 @@
 //! The *coordinator* decides. It knows offsets and times, and no payload.
 //!
 //! - `coordinator`: the [`Coordinator`], a state machine on `__share_group_state`
-//! - [`command`], [`report`]: its commands, effects and replies
+//! - [`command`], [`report`], `drops`: its commands, effects and replies
 //! - [`record`], [`labels`], `filters`: what it stores
 //! - `list`, `partition`, `queue`, `waiters`, `consumers`, `unsent`: its state
 //! - `index`, `line`, `tenants`, `user_locks`: find entries by their state, and order them
@@ -73,6 +73,7 @@
 //! - Q11: If workers accept what they get, only dead records remain.
 //! - Q12: `retention.ms` deletes nothing that a holding queue has open.
 //! - Q13: No grant passes over a record that it could take and that ranks higher.
+//! - Q14: Each record that leaves a queue is counted once: as accepted, dead-lettered or dropped.
 
 mod arrivals;
 mod audit;
@@ -83,6 +84,7 @@ mod decide;
 pub mod digest;
 pub mod dispatch;
 mod draft;
+mod drops;
 mod filters;
 pub mod holds;
 mod ids;
@@ -114,6 +116,7 @@ pub use arrivals::Mark;
 pub use command::{Command, Effect, Reply, Request};
 pub use coordinator::Coordinator;
 pub use decide::Decision;
+pub use drops::{DropReason, Drops};
 pub use filters::Filters;
 pub use ids::{Grant, Place, RequestId, SessionId, Span};
 pub use labels::Labels;

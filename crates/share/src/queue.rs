@@ -10,6 +10,7 @@ use tidelog_types::{QueueId, TopicIdPartition};
 
 use crate::command::Credit;
 use crate::consumers::Consumers;
+use crate::drops::DropReason;
 use crate::ids::SessionId;
 use crate::index::Rules;
 use crate::meter::Meter;
@@ -52,6 +53,8 @@ pub(crate) struct Queue {
     /// The time under which the schedule lists the queue.
     pub(crate) wake: Option<Duration>,
     pub(crate) totals: Totals,
+    /// The last drop that no user asked for, and its time.
+    pub(crate) loss: Option<(DropReason, Duration)>,
     pub(crate) meter: Meter,
 }
 

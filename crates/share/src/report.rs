@@ -8,6 +8,7 @@ use std::time::Duration;
 use tidelog_cluster::image::MetadataIndex;
 use tidelog_types::{HindranceKind, Offset, TopicIdPartition, TopicName, plural};
 
+use crate::drops::{DropReason, Drops};
 use crate::ids::Place;
 use crate::record::{DeadCause, Disposition};
 
@@ -21,6 +22,8 @@ pub struct QueueReport {
     /// The number of records that consumers have room for.
     pub room: u64,
     pub totals: Totals,
+    /// The reason of the last drop that no user asked for, if that was recent.
+    pub loss: Option<DropReason>,
     /// The last seconds. `None` from an older coordinator.
     pub recent: Option<Period>,
     /// The coordinator's version of the metadata.
@@ -145,21 +148,17 @@ pub struct Period {
 pub struct Totals {
     pub flow: Flow,
     pub rejected: u64,
-    /// Unfinished records that retention, a trim or compaction deleted.
-    pub lost_to_deletion: u64,
-    /// Dead records that a full list dropped.
-    pub lost_to_full_list: u64,
-    /// Dead records that the queue is set to drop, or that no queue of its exchange took.
-    pub dropped: u64,
+    /// Records that a dead-letter topic or exchange has taken.
+    pub dead_lettered: u64,
+    pub drops: Drops,
 }
 
 impl AddAssign for Totals {
     fn add_assign(&mut self, more: Self) {
         self.flow += more.flow;
         self.rejected += more.rejected;
-        self.lost_to_deletion += more.lost_to_deletion;
-        self.lost_to_full_list += more.lost_to_full_list;
-        self.dropped += more.dropped;
+        self.dead_lettered += more.dead_lettered;
+        self.drops += more.drops;
     }
 }
 
@@ -193,6 +192,8 @@ pub enum Hindrance {
     ExchangeStuck(Arc<str>),
     /// Takes the place of `NoOwner` for such a queue.
     ExchangeWithoutOwner,
+    /// The queue has dropped so many records for a reason that no user chose, some of them lately.
+    Loss(DropReason, u64),
     /// A hindrance of the partition with this name.
     InPartition(String, Box<Self>),
 }
@@ -211,6 +212,7 @@ impl Hindrance {
             Self::Unavailable(_) => HindranceKind::Unavailable,
             Self::DeadLettersUnread(..) => HindranceKind::DeadLettersUnread,
             Self::NoOwner(_) | Self::ExchangeWithoutOwner => HindranceKind::NoOwner,
+            Self::Loss(..) => HindranceKind::RecordsLost,
             Self::InPartition(_, hindrance) => hindrance.kind(),
         }
     }
@@ -277,6 +279,12 @@ impl fmt::Display for Hindrance {
             Self::ExchangeWithoutOwner => f.write_str(
                 "no rule can stop it from sending dead records to its dead-letter exchange; check that \
                  exchange's bindings, and run `tidelog queue take-over`",
+            ),
+            Self::Loss(reason, records) => write!(
+                f,
+                "it dropped {}, because {}",
+                plural(*records, "record"),
+                reason.loss().unwrap_or(reason.name())
             ),
             Self::InPartition(partition, hindrance) => write!(f, "in partition {partition}, {hindrance}"),
         }

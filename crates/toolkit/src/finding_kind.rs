@@ -30,6 +30,7 @@ pub enum FindingKind {
     QueueHeldUp,
     QueueHoldsRetention,
     QueueWithoutOwner,
+    QueueLostRecords,
     QueueWithoutWorkers,
     QueuesNotChecked,
     SignOnFails,

@@ -13,6 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tidelog_amqp::method::Close;
 use tidelog_amqp::{Error, Method, MethodKind, ReplyCode};
+use tidelog_share::DropReason;
 use tidelog_types::Refusal;
 use tokio::task::yield_now;
 use tokio::time::timeout;
@@ -177,7 +178,9 @@ impl Session {
             self.report(&ReplyCode::ResourceError.because(text));
         }
         self.input.frames = Bytes::new();
-        self.letters.unsent.clear();
+        for (claim, ..) in std::mem::take(&mut self.letters.unsent) {
+            self.note_dropped(Some(&claim), DropReason::LetterFailed, 1);
+        }
         self.delete_memory_queues();
         for (number, channel) in &mut self.channels {
             channel.begin_closing();

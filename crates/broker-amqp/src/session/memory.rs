@@ -15,6 +15,7 @@ use tidelog_broker::service::access::Operation;
 use tidelog_broker::service::exchanges::Claim;
 use tidelog_broker::service::publishing::MailAccount;
 use tidelog_cluster::routing::{MemoryQueueId, Overflow, QueueOptions};
+use tidelog_share::DropReason;
 use tidelog_types::GroupId;
 use tokio::time::{Instant, Sleep, sleep_until};
 
@@ -295,6 +296,11 @@ impl Session {
         let Some(queue) = self.memory.queues.remove(&id) else {
             return;
         };
+        self.note_dropped(
+            queue.claim.as_ref(),
+            DropReason::QueueDeleted,
+            queue.messages.len(),
+        );
         if let Some(ms) = queue.alarm_ms {
             self.memory.alarms.remove(&(ms, id));
         }

@@ -7,6 +7,7 @@ use tidelog_amqp::{Error, Method, ReplyCode};
 use tidelog_broker::service::access::Operation;
 use tidelog_broker::service::exchanges::{Claim, QueueStatus};
 use tidelog_cluster::routing::{QueueDeclaration, REPLY_TO};
+use tidelog_share::DropReason;
 use tidelog_types::Refusal;
 
 use super::Session;
@@ -116,6 +117,7 @@ impl Session {
                 .use_memory_queue(&claim, Some(Operation::Delete))?
                 .messages
                 .purge();
+            self.note_dropped(Some(&claim), DropReason::Purged, count);
             self.announce(claim.id());
             return self.reply(number, &Method::QueuePurgeOk(count_of(count)));
         }

@@ -6,6 +6,7 @@ use tidelog_broker::service::queues::with_topic::Removal;
 use tidelog_broker::service::queues::{Failures, Message, kept_topic};
 use tidelog_cluster::image::ClusterImage;
 use tidelog_proto::v1::{self, RecordState};
+use tidelog_share::DropReason;
 use tidelog_share::record::Disposition;
 use tidelog_share::report::{Counts, Hindrance, Period, Phase};
 use tidelog_types::Refusal;
@@ -112,7 +113,7 @@ pub(super) fn summary(one: &QueueDescription) -> v1::QueueSummary {
             accepted: totals.flow.accepted,
             released: totals.flow.released,
             rejected: totals.rejected,
-            lost: totals.lost_to_deletion + totals.lost_to_full_list,
+            lost: totals.drops.deleted() + totals.drops[DropReason::ListFull],
             incoming: totals.flow.incoming,
             dead: totals.flow.dead,
         }),
@@ -152,6 +153,13 @@ pub(super) fn description(one: &QueueDescription) -> v1::DescribeQueueResponse {
         configs: configs.collect(),
         history: one.history.iter().map(rates).collect(),
         has_own_dead_letters: one.has_own_dead_letters,
+        dropped: one
+            .totals
+            .drops
+            .by_reason()
+            .map(|(reason, records)| (reason.name().to_owned(), records))
+            .collect(),
+        dead_lettered: one.totals.dead_lettered,
         source_queues: one.sources.iter().map(ToString::to_string).collect(),
         owner: one
             .queue

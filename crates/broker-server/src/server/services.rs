@@ -105,6 +105,7 @@ impl Components<'_> {
             groups.clone(),
             Arc::clone(&validator),
             authorizer.clone(),
+            metrics,
         );
         let transactions = tidelog_transaction::Settings {
             max_bytes: coordinator_bytes(config),

@@ -7,6 +7,7 @@ use prometheus_client::encoding::text::encode_registry;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::registry::Registry;
+use tidelog_share::DropReason;
 use tidelog_share::report::{Counts, Totals};
 use tidelog_types::GroupId;
 
@@ -61,11 +62,40 @@ const GAUGES: [(&str, &str, Value); 7] = [
     ),
 ];
 
+fn labels(queue: &QueueStat) -> Labels {
+    vec![("sharegroup", queue.name.to_string())]
+}
+
 impl QueueStats {
+    /// Adds the waits and the drops. A queue has a series only for the reasons that have occurred.
+    fn register_sums(&self, registry: &mut Registry) {
+        let waited = Family::<Labels, Counter<f64, AtomicU64>>::default();
+        let drops = Family::<Labels, Counter>::default();
+        for queue in &self.0 {
+            waited
+                .get_or_create(&labels(queue))
+                .inc_by(queue.totals.flow.wait_ms as f64 / 1000.0);
+            for (reason, records) in queue.totals.drops.by_reason() {
+                let mut labels = labels(queue);
+                labels.push(("reason", reason.name().to_owned()));
+                drops.get_or_create(&labels).inc_by(records);
+            }
+        }
+        registry.register(
+            "wait_seconds",
+            "Time that records have waited for their first delivery",
+            waited,
+        );
+        registry.register(
+            "drops",
+            "Records that left a queue, and that no worker or other queue took",
+            drops,
+        );
+    }
+
     /// Renders the metrics as text, without the EOF marker.
     pub fn expose(&self) -> String {
         let mut registry = Registry::with_prefix("tidelog_sharegroup");
-        let labels = |queue: &QueueStat| vec![("sharegroup", queue.name.to_string())];
         for (name, help, value) in GAUGES {
             let gauge = series(&mut registry, name, help);
             for queue in &self.0 {
@@ -108,7 +138,7 @@ impl QueueStats {
         counter(
             "dropped",
             "Dead records that a queue is set to drop, or that no queue of its dead-letter exchange took",
-            &[(None, |it| it.totals.dropped)],
+            &[(None, |it| it.totals.drops.dead())],
         );
         counter(
             "waits",
@@ -133,21 +163,13 @@ impl QueueStats {
             "lost",
             "Records that a queue lost before they were finished",
             &[
-                (Some(("reason", "deleted")), |it| it.totals.lost_to_deletion),
-                (Some(("reason", "list_full")), |it| it.totals.lost_to_full_list),
+                (Some(("reason", "deleted")), |it| it.totals.drops.deleted()),
+                (Some(("reason", "list_full")), |it| {
+                    it.totals.drops[DropReason::ListFull]
+                }),
             ],
         );
-        let waited = Family::<Labels, Counter<f64, AtomicU64>>::default();
-        registry.register(
-            "wait_seconds",
-            "Time that records have waited for their first delivery",
-            waited.clone(),
-        );
-        for queue in &self.0 {
-            waited
-                .get_or_create(&labels(queue))
-                .inc_by(queue.totals.flow.wait_ms as f64 / 1000.0);
-        }
+        self.register_sums(&mut registry);
         let mut text = String::new();
         encode_registry(&mut text, &registry).expect("writing to a String cannot fail");
         text

@@ -11,6 +11,7 @@ use super::calls::{Answer, Call};
 use super::forwarding::Forwarder;
 use super::leader::Leader;
 use super::link::Links;
+use super::losses::Losses;
 use super::mailboxes::Mailboxes;
 use crate::coordinator::ReplicaLog;
 use crate::group::Groups;
@@ -22,6 +23,7 @@ pub(crate) struct Brokers {
     pub(super) leader: Arc<Leader>,
     pub(super) groups: Groups<ReplicaLog>,
     pub(super) mailboxes: Mailboxes,
+    pub(crate) losses: Losses,
     /// It is built on the queues, and so comes later.
     pub(super) forwarder: OnceLock<Weak<dyn Forwarder>>,
 }

@@ -56,21 +56,6 @@ impl Jobs {
         self.tasks
             .spawn(async move { drop(results.send(job.await).await) })
     }
-
-    fn log_loss(&self, place: Place, records: u64) {
-        let image = self.leaders.brokers.metadata.image();
-        let queue = image.queues.get(&place.queue);
-        let Some((queue, topic)) = queue.zip(image.topic(place.partition.topic_id)) else {
-            return;
-        };
-        let (queue, topic, partition) = (queue.name.as_str(), &topic.name, place.partition.partition);
-        tracing::warn!(
-            queue, %topic, %partition, records,
-            "queue \"{queue}\" lost unprocessed records of {topic}-{partition}, because retention or a \
-             trim deleted them; to prevent this, add workers, set share.retention.hold=true, or raise \
-             retention.bytes"
-        );
-    }
 }
 
 impl Replies<Coordinator> for Jobs {
@@ -110,7 +95,18 @@ impl Replies<Coordinator> for Jobs {
                     Command::EndAudit { place, job, result }
                 });
             }
-            Effect::Lost { place, records } => self.log_loss(place, records),
+            Effect::Lost {
+                queue,
+                reason,
+                records,
+            } => {
+                let (brokers, image) = (&self.leaders.brokers, self.leaders.brokers.metadata.image());
+                let name = image
+                    .queues
+                    .get(&queue)
+                    .map_or_else(|| queue.to_string(), |own| own.name.to_string());
+                brokers.losses.note(&name, reason, records);
+            }
         }
         Ok(())
     }

@@ -5,6 +5,7 @@
 //! - `jobs`: delivers its replies, and runs its scans and copies
 //! - [`dead_letters`]: the format of a dead letter
 //! - `copy_job`, `forwarding`: take dead records to a topic, or to an exchange
+//! - `losses`: reports the drops that no user asked for
 //!
 //! The leader of a partition:
 //! - `leader`: serves scans, reads and publishes
@@ -43,6 +44,7 @@ mod kind;
 mod leader;
 pub mod leaders;
 mod link;
+pub(crate) mod losses;
 pub(crate) mod mailboxes;
 mod pace;
 mod peer;

@@ -3,6 +3,8 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use tokio_util::sync::CancellationToken;
+
 use super::brokers::Brokers;
 use super::coordinators::QueueCoordinators;
 use super::dead_letters::CopyRights;
@@ -12,15 +14,19 @@ use super::kind::QueueKind;
 use super::leader::Leader;
 use super::leaders::PartitionLeaders;
 use super::link::Links;
+use super::losses::Losses;
 use super::mailboxes::Mailboxes;
 use super::peer::ShareService;
 use crate::coordinator::{Coordinators, Host, ReplicaLog, Router};
 use crate::group::Groups;
+use crate::metrics::Metrics;
 use crate::ticks;
 use crate::validator::BatchValidator;
 
 /// Interval at which batches that stayed open are closed.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(5);
+/// Interval at which losses are logged.
+const LOG_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Returns the dispatcher for this broker's clients, and the service for other brokers.
 pub fn start(
@@ -29,6 +35,7 @@ pub fn start(
     groups: Groups<ReplicaLog>,
     validator: Arc<BatchValidator>,
     rights: Arc<dyn CopyRights>,
+    metrics: &Metrics,
 ) -> (Dispatcher, ShareService) {
     let (metadata, replicas, stop) = (host.metadata, host.replicas, host.stop);
     let leader = Arc::new(Leader::new(Arc::clone(replicas), metadata.clone(), validator));
@@ -38,6 +45,7 @@ pub fn start(
         leader: Arc::clone(&leader),
         groups,
         mailboxes: Mailboxes::default(),
+        losses: Losses::new(metrics),
         forwarder: OnceLock::new(),
     });
     let leaders = PartitionLeaders {
@@ -60,6 +68,7 @@ pub fn start(
         .spawn(stop.clone().run_until_cancelled_owned(answering));
     host.tasks
         .spawn(stop.clone().run_until_cancelled_owned(close_batches(leader)));
+    host.tasks.spawn(log_losses(Arc::clone(&brokers), stop.clone()));
     let service = ShareService {
         router,
         brokers,
@@ -74,5 +83,13 @@ async fn close_batches(leader: Arc<Leader>) {
     loop {
         ticks.tick().await;
         leader.expire_batches();
+    }
+}
+
+async fn log_losses(brokers: Arc<Brokers>, stop: CancellationToken) {
+    let mut ticks = ticks::every(LOG_INTERVAL);
+    while !stop.is_cancelled() {
+        stop.run_until_cancelled(ticks.tick()).await;
+        brokers.losses.log();
     }
 }

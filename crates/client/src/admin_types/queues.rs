@@ -217,6 +217,11 @@ pub struct QueueDetails {
     pub has_own_topic: bool,
     /// True if the queue's topic and its dead-letter queue were both created for it.
     pub has_own_dead_letters: bool,
+    /// The records that were dropped since the queue's coordinator last changed, by reason, such as
+    /// `expired` or `no_route`.
+    pub dropped: BTreeMap<String, u64>,
+    /// The records that the dead-letter topic or exchange has taken in that time.
+    pub dead_lettered: u64,
 }
 
 /// The topics and the dead-letter queue that were deleted with a queue.

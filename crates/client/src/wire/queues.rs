@@ -101,6 +101,8 @@ pub(crate) async fn describe(channel: Channel, queue: &str, timeout: Duration) -
         source_queues: response.source_queues,
         has_own_topic: queue.has_own_topic,
         has_own_dead_letters: response.has_own_dead_letters,
+        dropped: response.dropped,
+        dead_lettered: response.dead_lettered,
     })
 }
 

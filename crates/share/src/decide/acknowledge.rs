@@ -8,12 +8,12 @@ use tidelog_cluster::queue::QueueSettings;
 use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{Offset, Refusal, TopicIdPartition};
 
-use super::decision::{Builder, Note, PartitionNote};
+use super::decision::{Builder, Exit, Note, PartitionNote};
 use crate::command::{Acknowledgement, Outcome};
 use crate::ids::{SessionId, Span};
 use crate::index::Rules;
 use crate::limits::{MAX_ACKNOWLEDGED_RECORDS, MAX_HELD_RECEIPTS, UNREADABLE_PAUSE};
-use crate::record::{DeadCause, Disposition, State, Visibility};
+use crate::record::{DeadCause, State, Visibility};
 use crate::refusals::{self, stale};
 
 impl Builder<'_> {
@@ -110,14 +110,8 @@ impl Builder<'_> {
     ) {
         let now = self.context.at.now;
         match outcome {
-            Outcome::Accept => {
-                self.totals.flow.accepted += span.count();
-                return self.finish(partition, span, &state, Disposition::Accepted);
-            }
-            Outcome::Missing => {
-                self.totals.lost_to_deletion += span.count();
-                return self.list(partition).set(span, None);
-            }
+            Outcome::Accept => return self.finish(partition, span, &state, Exit::Accept),
+            Outcome::Missing => return self.finish(partition, span, &state, self.missing(partition)),
             Outcome::Release { delay, reason } => {
                 self.totals.flow.released += state.holder.map_or(0, |_| span.count());
                 give_back(&mut state, reason.as_ref());

@@ -39,17 +39,16 @@ impl Builder<'_> {
                 self.trimmed(id, result.log_start);
             }
             for span in result.missing.iter().copied().map(Span::of) {
-                if partition
+                if let Some((_, state)) = partition
                     .list
                     .within(span)
-                    .any(|(_, state)| !state.is_acquired(now))
+                    .find(|(_, state)| !state.is_acquired(now))
                 {
-                    self.list(id).set(span, None);
+                    self.finish(id, span, state, self.missing(id));
                     missing += 1;
                 }
             }
         }
-        self.totals.lost_to_deletion += missing;
         // Compaction seldom takes only a few, so a find is followed by the next audit at once.
         let ended = Audit {
             running: None,

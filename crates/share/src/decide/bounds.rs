@@ -4,8 +4,9 @@
 use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{Offset, Refusal, TopicIdPartition};
 
-use super::decision::{Builder, PartitionNote};
+use super::decision::{Builder, Exit, PartitionNote};
 use crate::command::Effect;
+use crate::drops::DropReason;
 use crate::ids::Span;
 use crate::limits::STEP_ENTRIES;
 use crate::partition::{Job, Partition, Source};
@@ -36,11 +37,7 @@ impl<'a> Builder<'a> {
         let records = self
             .partition(id)
             .map_or(0, |partition| unfinished(partition, bounds, log_start));
-        if records > 0 {
-            self.totals.lost_to_deletion += records;
-            let place = self.place(id);
-            self.effect(Effect::Lost { place, records });
-        }
+        self.leave(records, Exit::Drop(DropReason::Deleted));
         records
     }
 
@@ -82,6 +79,7 @@ impl<'a> Builder<'a> {
             records += unfinished(partition, bounds, end);
             self.move_start(id, bounds, end);
         }
+        self.leave(records, Exit::Drop(DropReason::Purged));
         Ok(records)
     }
 
@@ -90,7 +88,7 @@ impl<'a> Builder<'a> {
     pub(super) fn purge_waiting(&mut self, ends: &[(TopicIdPartition, Offset)]) -> Result<u64, Refusal> {
         let (now, mut records, mut entries) = (self.context.at.now.monotonic, 0, 0);
         for &(id, end) in ends {
-            let (partition, mut bounds) = self.started(id)?;
+            let (partition, bounds) = self.started(id)?;
             // Moving the end would make them valid again.
             if partition.has_void_entries() {
                 return Err(refusals::not_started());
@@ -98,20 +96,35 @@ impl<'a> Builder<'a> {
             let below = (end > Offset::ZERO).then(|| Span::new(Offset::ZERO, end - 1));
             let open = below.into_iter().flat_map(|below| partition.list.within(below));
             let waiting = open.filter(|(_, state)| state.dead.is_none() && !state.is_acquired(now));
-            for (span, _) in waiting.take(STEP_ENTRIES - entries) {
-                self.list(id).set(span, None);
+            for (span, state) in waiting.take(STEP_ENTRIES - entries) {
+                self.finish(id, span, state, Exit::Drop(DropReason::Purged));
                 (records, entries) = (records + span.count(), entries + 1);
             }
-            if end > bounds.end {
-                records += partition.density().of(end.0 - bounds.end.0);
-                (bounds.end, bounds.leader_epoch) = (end, None);
-                self.note_partition(id, PartitionNote::Scan(Job::default()));
-                self.note_partition(id, PartitionNote::CaughtUp(false));
-            }
-            // A deposed coordinator must not answer, even if it finds nothing.
-            self.set_bounds(id, bounds);
+            records += self.pass_over(id, bounds, end, DropReason::Purged);
         }
         Ok(records)
+    }
+
+    /// Drops the records below `end` that are not scanned yet, and returns their number.
+    pub(super) fn pass_over(
+        &mut self,
+        id: TopicIdPartition,
+        mut bounds: Bounds,
+        end: Offset,
+        reason: DropReason,
+    ) -> u64 {
+        let records = self
+            .partition(id)
+            .map_or(0, |own| own.density().of(end.0.saturating_sub(bounds.end.0)));
+        self.leave(records, Exit::Drop(reason));
+        if end > bounds.end {
+            (bounds.end, bounds.leader_epoch) = (end, None);
+            self.note_partition(id, PartitionNote::Scan(Job::default()));
+            self.note_partition(id, PartitionNote::CaughtUp(false));
+        }
+        // A deposed coordinator must not answer, even if it finds nothing.
+        self.set_bounds(id, bounds);
+        records
     }
 
     /// Returns the number of partitions.
@@ -120,7 +133,12 @@ impl<'a> Builder<'a> {
             let partition = self
                 .partition(id)
                 .filter(|partition| partition.source != Source::Absent);
-            self.restart(id, partition.ok_or_else(refusals::not_started)?.bounds, start);
+            let partition = partition.ok_or_else(refusals::not_started)?;
+            let skipped = partition
+                .bounds
+                .map_or(0, |bounds| unfinished(partition, bounds, start));
+            self.leave(skipped, Exit::Drop(DropReason::Purged));
+            self.restart(id, partition.bounds, start);
             self.set_filter(id, Offset::MAX, Offset::ZERO);
         }
         Ok(starts.len() as u64)
@@ -145,6 +163,13 @@ impl<'a> Builder<'a> {
     }
 
     pub(super) fn drop_partition(&mut self, id: TopicIdPartition) {
+        // A user has deleted the queue or the topic, or has taken the topic from the queue.
+        if let Ok((partition, bounds)) = self.started(id) {
+            let reason = self
+                .settings()
+                .map_or(DropReason::QueueDeleted, |_| DropReason::Purged);
+            self.leave(unfinished(partition, bounds, bounds.end), Exit::Drop(reason));
+        }
         if self.partition(id).is_some_and(Partition::has_stored_filters) {
             self.record(id, Change::Filters(None));
         }

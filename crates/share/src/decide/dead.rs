@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use tidelog_types::{ErrorCode, Offset, Refusal, TopicIdPartition};
 
-use super::decision::{Builder, PartitionNote};
+use super::decision::{Builder, Exit, PartitionNote};
 use crate::command::{CopyResult, DeadAction, DeadLetter, DeadLetters, Effect};
+use crate::drops::DropReason;
 use crate::ids::Span;
 use crate::labels::Labels;
 use crate::limits::STEP_ENTRIES;
@@ -84,25 +85,24 @@ impl Builder<'_> {
     /// Drops the oldest dead records of a full list (W7).
     pub(super) fn make_room(&mut self, id: TopicIdPartition) {
         let step = (self.context.at.limits.list_entries / 100).clamp(1, STEP_ENTRIES);
-        self.totals.lost_to_full_list += self.discard_oldest(id, step);
+        let list = &self.context.queue.partitions[&id].list;
+        for (span, state) in list.index().dead.iter().take(step).map(|last| list.get(*last)) {
+            self.finish(id, span, state, Exit::Drop(DropReason::ListFull));
+        }
     }
 
     pub(super) fn drop_dead(&mut self, id: TopicIdPartition) {
-        self.totals.dropped += self.discard_oldest(id, STEP_ENTRIES);
-    }
-
-    /// Discards so many dead entries, and returns the number of their records.
-    fn discard_oldest(&mut self, id: TopicIdPartition, entries: usize) -> u64 {
-        let Some(partition) = self.partition(id) else {
-            return 0;
-        };
-        let mut records = 0;
-        for last in partition.list.index().dead.iter().take(entries) {
-            let (span, state) = partition.list.get(*last);
-            records += span.count();
-            self.finish(id, span, state, Disposition::Discarded);
+        let list = &self.context.queue.partitions[&id].list;
+        for (span, state) in list
+            .index()
+            .dead
+            .iter()
+            .take(STEP_ENTRIES)
+            .map(|last| list.get(*last))
+        {
+            let reason = state.dead.map_or(DropReason::Discarded, DropReason::from);
+            self.finish(id, span, state, Exit::Drop(reason));
         }
-        records
     }
 
     /// Redrives or discards dead records, and returns their number.
@@ -129,7 +129,7 @@ impl Builder<'_> {
                 records += span.count();
                 match action {
                     DeadAction::Redrive => self.revive(id, span, state.labels),
-                    DeadAction::Discard => self.finish(id, span, &state, Disposition::Discarded),
+                    DeadAction::Discard => self.finish(id, span, &state, Exit::Drop(DropReason::Discarded)),
                 }
             }
         }
@@ -234,18 +234,10 @@ impl Builder<'_> {
                 continue;
             };
             match result {
-                CopyResult::Written(index, at) => {
-                    self.finish(id, span, &state, Disposition::DeadLetter(index, at));
-                }
-                CopyResult::Forwarded => self.finish(id, span, &state, Disposition::Forwarded),
-                CopyResult::Dropped => {
-                    self.totals.dropped += 1;
-                    self.finish(id, span, &state, Disposition::Discarded);
-                }
-                CopyResult::Missing => {
-                    self.totals.lost_to_deletion += 1;
-                    self.list(id).set(span, None);
-                }
+                CopyResult::Written(index, at) => self.finish(id, span, &state, Exit::Topic(index, at)),
+                CopyResult::Forwarded => self.finish(id, span, &state, Exit::Exchange),
+                CopyResult::Dropped(reason) => self.finish(id, span, &state, Exit::Drop(reason)),
+                CopyResult::Missing => self.finish(id, span, &state, self.missing(id)),
                 CopyResult::Refused => refused.push(offset),
             }
         }

@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use tidelog_cluster::queue::QueueSettings;
 use tidelog_cluster::security::SecurityImage;
-use tidelog_types::{LeaderEpoch, Offset, QueueId, Refusal, TopicIdPartition};
+use tidelog_types::{LeaderEpoch, Offset, PartitionIndex, QueueId, Refusal, TopicIdPartition};
 
 use crate::arrivals::Mark;
 use crate::audit::Audit;
 use crate::command::{Credit, Effect, Reply};
 use crate::draft::Draft;
+use crate::drops::DropReason;
 use crate::ids::{Place, RequestId, SessionId, Span};
 use crate::partition::{Job, Partition};
 use crate::queue::Queue;
@@ -48,7 +49,8 @@ pub(crate) enum Note {
     /// These tenants got records, in this order.
     Served(Vec<u64>),
     NothingToGrant,
-    Count(Totals),
+    Count(Box<Totals>),
+    Loss(DropReason),
     Partition(TopicIdPartition, PartitionNote),
 }
 
@@ -129,6 +131,16 @@ impl Context<'_> {
     }
 }
 
+/// The way in which records leave their queue.
+#[derive(Clone, Copy)]
+pub(super) enum Exit {
+    Accept,
+    /// The copy has this place in the dead-letter topic.
+    Topic(PartitionIndex, Offset),
+    Exchange,
+    Drop(DropReason),
+}
+
 /// Builds the decision for one queue.
 pub(super) struct Builder<'a> {
     pub(super) context: &'a Context<'a>,
@@ -184,15 +196,46 @@ impl<'a> Builder<'a> {
         self.record(partition, Change::Bounds(Some(bounds)));
     }
 
+    /// Accounts for records that leave the queue (Q14). Only a move of the bounds needs no
+    /// [`Self::finish`] for that.
+    pub(super) fn leave(&mut self, records: u64, exit: Exit) {
+        *match exit {
+            Exit::Accept => &mut self.totals.flow.accepted,
+            Exit::Topic(..) | Exit::Exchange => &mut self.totals.dead_lettered,
+            Exit::Drop(reason) => &mut self.totals.drops[reason],
+        } += records;
+    }
+
+    /// Returns the exit of a record that a read did not find.
+    pub(super) fn missing(&self, id: TopicIdPartition) -> Exit {
+        let is_compacted = self.partition(id).is_some_and(|own| own.is_compacted);
+        Exit::Drop(if is_compacted {
+            DropReason::Compacted
+        } else {
+            DropReason::Deleted
+        })
+    }
+
     /// Removes records from the list. Remembers how they ended, unless the first attempt succeeded.
-    pub(super) fn finish(
-        &mut self,
-        partition: TopicIdPartition,
-        span: Span,
-        state: &State,
-        ending: Disposition,
-    ) {
+    pub(super) fn finish(&mut self, partition: TopicIdPartition, span: Span, state: &State, exit: Exit) {
         self.list(partition).set(span, None);
+        // Entries below the start were counted when it moved.
+        let start = self
+            .partition(partition)
+            .and_then(|own| own.bounds)
+            .map_or(Offset::MAX, |own| own.start);
+        self.leave(
+            span.overlap(Span::new(start, Offset::MAX)).map_or(0, Span::count),
+            exit,
+        );
+        let ending = match exit {
+            Exit::Accept => Disposition::Accepted,
+            Exit::Topic(index, offset) => Disposition::DeadLetter(index, offset),
+            Exit::Exchange => Disposition::Forwarded,
+            Exit::Drop(DropReason::Deleted | DropReason::Compacted) => return,
+            Exit::Drop(_) if state.dead.is_none() => return,
+            Exit::Drop(_) => Disposition::Discarded,
+        };
         let earlier = &self.context.queue.partitions[&partition].finished;
         let was_redriven = earlier.range(span.first..=span.last).next().is_some();
         if state.deliveries > 1 || state.dead.is_some() || was_redriven {
@@ -236,7 +279,21 @@ impl<'a> Builder<'a> {
             self.remember(partition, finished);
         }
         if self.totals != Totals::default() {
-            self.note(Note::Count(self.totals));
+            self.note(Note::Count(Box::new(self.totals)));
+        }
+        for (reason, records) in self
+            .totals
+            .drops
+            .by_reason()
+            .filter(|(reason, _)| reason.loss().is_some())
+        {
+            let queue = self.context.id;
+            self.effect(Effect::Lost {
+                queue,
+                reason,
+                records,
+            });
+            self.note(Note::Loss(reason));
         }
         self.decision
     }

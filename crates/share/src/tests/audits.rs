@@ -74,7 +74,7 @@ fn key_goes_on_once_its_delayed_record_is_compacted_or_trimmed() {
         rig.pass(Duration::from_secs(3));
         find_nothing(&mut rig, read);
         assert_eq!(rig.receive(1, 9).records(), [(500, 1)]);
-        assert_eq!(rig.report().totals.lost_to_deletion, lost);
+        assert_eq!(rig.report().totals.drops.deleted(), lost);
     }
 }
 

@@ -119,7 +119,7 @@ fn full_list_drops_dead_records_only_without_a_hold() {
         let report = rig.report();
         let is_full = matches!(report.partitions[0].hindrance, Some(Hindrance::ListFull(_)));
         assert_eq!(
-            (is_full, report.totals.lost_to_full_list == 0),
+            (is_full, report.totals.drops[crate::DropReason::ListFull] == 0),
             (holds_retention, holds_retention)
         );
     }
@@ -139,7 +139,7 @@ fn purge_trim_and_new_start_move_the_bounds() {
         Reply::Changed(5)
     );
     assert_eq!(
-        (rig.counts(), rig.report().totals.lost_to_deletion),
+        (rig.counts(), rig.report().totals.drops.deleted()),
         ([2, 0, 0, 0], 2)
     );
     assert!(!rig.ack(&got, 3, RELEASE));

@@ -12,7 +12,7 @@ use super::{REJECT, RELEASE};
 use crate::command::{Acquire, CopyResult, Outcome};
 use crate::record::{DeadCause, Disposition};
 use crate::report::Phase;
-use crate::{Command, Reply, Request};
+use crate::{Command, DropReason, Reply, Request};
 
 fn with_length(max_length: u64) -> QueueSettings {
     QueueSettings {
@@ -73,7 +73,12 @@ fn dropped_records_are_counted_and_hold_no_retention() {
     );
     let held = rig.receive(1, 1);
     assert!(rig.ack(&held, 2, REJECT));
-    assert_eq!((rig.counts(), rig.report().totals.dropped), ([0; 4], 3));
+    assert_eq!((rig.counts(), rig.report().totals.drops.dead()), ([0; 4], 3));
+    let report = rig.report();
+    assert_eq!(
+        (report.totals.drops[DropReason::MaxLength], report.loss),
+        (2, None)
+    );
     assert_eq!(
         rig.call(Request::Hold(place().partition, Offset(3))),
         Reply::Hold(Offset(3))
@@ -98,7 +103,11 @@ fn dead_records_stay_until_their_exchange_has_them() {
     rig.fail_over(0);
     let job = rig.copies.take().unwrap();
     assert_eq!((job.topic, job.letters[0].cause), (None, DeadCause::Overflow));
-    let results = [CopyResult::Forwarded, CopyResult::Dropped, CopyResult::Refused];
+    let results = [
+        CopyResult::Forwarded,
+        CopyResult::Dropped(DropReason::NoRoute),
+        CopyResult::Refused,
+    ];
     rig.submit(Command::DeadLettersWritten {
         place: place(),
         job: job.job,
@@ -106,7 +115,13 @@ fn dead_records_stay_until_their_exchange_has_them() {
         error: None,
     });
     assert_eq!(rig.phase(0), Phase::Done(Some(Disposition::Forwarded)));
-    assert_eq!((rig.counts(), rig.report().totals.dropped), ([0, 0, 0, 1], 1));
+    assert_eq!(
+        (rig.counts(), rig.report().totals.drops.dead()),
+        ([0, 0, 0, 1], 1)
+    );
+    assert_eq!(rig.report().loss, Some(DropReason::NoRoute));
+    rig.pass(Duration::from_hours(1));
+    assert_eq!(rig.report().loss, None);
 }
 
 #[test]

@@ -75,6 +75,8 @@ pub struct ShownDescription<'a> {
     /// The queues whose dead letters this queue holds.
     source_queues: &'a [String],
     has_own_dead_letters: bool,
+    dropped: &'a BTreeMap<String, u64>,
+    dead_lettered: u64,
     partitions: Vec<ShownPartition<'a>>,
     workers: Vec<ShownWorker<'a>>,
     /// The configs that the queue sets.
@@ -252,6 +254,8 @@ impl<'a> ShownDescription<'a> {
             owner: details.owner.as_deref(),
             source_queues: &details.source_queues,
             has_own_dead_letters: details.has_own_dead_letters,
+            dropped: &details.dropped,
+            dead_lettered: details.dead_lettered,
             partitions: partitions.collect(),
             workers: workers.collect(),
             configs: configs(false),

@@ -13,10 +13,10 @@ use tidelog_cluster::routing::{Arguments, MemoryQueueId};
 use tidelog_fair::Pacer;
 use tidelog_producer::Verdict;
 use tidelog_producer::outbox::PATIENCE;
-use tidelog_share::Place;
 use tidelog_share::command::CopyResult;
 use tidelog_share::record::DeadCause;
 use tidelog_share::scan::{DELIVER_AT_HEADER, EXPIRES_AT_HEADER};
+use tidelog_share::{DropReason, Place};
 use tidelog_types::{ErrorCode, Offset, QueueId, Refusal, TopicId, TopicIdPartition};
 use tokio::time::{Instant, sleep};
 
@@ -72,13 +72,14 @@ impl Letter {
 }
 
 impl Publisher {
-    /// Returns the queues that get a dead letter, with the rights of its queue's owner.
+    /// Returns the queues that get a dead letter, with the rights of its queue's owner. The reason
+    /// applies if none of them exists.
     pub fn route_letter(
         &self,
         caller: &Caller,
         exchange: &DeadLetterExchange,
         letter: &Letter,
-    ) -> Result<Route, Refusal> {
+    ) -> Result<(Route, DropReason), Refusal> {
         let (context, vhost) = (self.context(), &exchange.vhost);
         // Old bindings could drop a record that has a route.
         context.queues.check_current()?;
@@ -90,8 +91,14 @@ impl Publisher {
             headers: &headers,
         };
         let mut route = context.exchanges.route_dead_letter(caller, vhost, envelope)?;
+        let had_queues = !route.is_empty();
         letter.avoid_circles(&context.metadata.image(), &mut route);
-        Ok(route)
+        let reason = if had_queues && route.is_empty() {
+            DropReason::Circle
+        } else {
+            DropReason::NoRoute
+        };
+        Ok((route, reason))
     }
 }
 
@@ -157,7 +164,7 @@ impl Letters {
         (owner, queue): (&Caller, &QueueImage),
         record: QueueRecord,
         cause: DeadCause,
-    ) -> Result<(QueueRecord, Route), Refusal> {
+    ) -> Result<(QueueRecord, (Route, DropReason)), Refusal> {
         let Some(exchange) = &queue.settings.dead_letter_exchange else {
             return Err(Refusal::new(
                 ErrorCode::InvalidConfig,
@@ -196,12 +203,16 @@ impl Letters {
             pacer.pause().await;
             let offset = record.offset;
             match self.address((&owner, queue), record, cause) {
-                Ok((record, mut route)) => {
+                Ok((record, (mut route, reason))) => {
                     if let Some(lacking) = self.debts.lock().take((place, offset)) {
                         narrow(&mut route, &lacking);
                     }
                     let room = self.publisher.reserve(owner.party(), &record, &route).await;
-                    pending.push((offset, self.publisher.publish(&owner, room, record, &route)));
+                    pending.push((
+                        offset,
+                        reason,
+                        self.publisher.publish(&owner, room, record, &route),
+                    ));
                 }
                 Err(error) => {
                     let passes = error.code.is_retriable();
@@ -212,12 +223,13 @@ impl Letters {
                 }
             }
         }
-        for (offset, completion) in pending {
+        for (offset, reason, completion) in pending {
             let (verdict, lacking) = completion.report().await;
             self.debts.lock().note((place, offset), lacking);
             let outcome = match verdict {
                 Verdict::Taken => Ok(CopyResult::Forwarded),
-                Verdict::NoQueue | Verdict::Full => Ok(CopyResult::Dropped),
+                Verdict::NoQueue => Ok(CopyResult::Dropped(reason)),
+                Verdict::Full => Ok(CopyResult::Dropped(DropReason::TargetFull)),
                 Verdict::Failed(error) => Err(error),
             };
             outcomes.push((offset, outcome));

@@ -415,7 +415,11 @@ impl QueueService {
                         .flatten()
                         .or_else(|| owner_hindrance(caller?, image, queue))
                 };
-                all.min_by_key(|it| it.kind() == HindranceKind::OpenTransaction)
+                let loss = report
+                    .loss
+                    .map(|reason| Hindrance::Loss(reason, report.totals.drops[reason]));
+                all.chain(loss)
+                    .min_by_key(|it| it.kind() == HindranceKind::OpenTransaction)
                     .or_else(of_letters)
             }),
             dead_letters,

@@ -73,6 +73,7 @@ use crate::share::dead_letters::letter_queue as dead_letter_queue;
 use crate::share::dispatcher::Dispatcher;
 pub use crate::share::dispatcher::{Demand, Failures, Message};
 use crate::share::leaders::PartitionLeaders;
+use crate::share::losses::Losses;
 
 const POLLS: Limit = Limit {
     name: "polls",
@@ -176,6 +177,10 @@ impl QueueService {
         level::check_queues(&image)?;
         let text = format!("queue \"{name}\" does not exist");
         Err(Refusal::new(ErrorCode::GroupIdNotFound, text).with_advice("check the name, or create the queue"))
+    }
+
+    pub fn losses(&self) -> &Losses {
+        &self.shared.dispatcher.brokers().losses
     }
 
     pub(super) fn partition_leaders(&self) -> &PartitionLeaders {

@@ -4,13 +4,13 @@ use tidelog_cluster::image::MetadataIndex;
 use tidelog_proto::internal::v1::share_answer::Answer as Wire;
 use tidelog_proto::internal::v1::share_hindrance::Kind;
 use tidelog_proto::internal::v1::{self as peer, SharePhase};
-use tidelog_share::Reply;
 use tidelog_share::command::{AcquiredRange, Handout};
 use tidelog_share::peek::PeekPage;
 use tidelog_share::report::{
     Counts, Density, Flow, Hindrance, PartitionReport, Period, Phase, QueueReport, RecordReport, Totals,
     WorkerReport,
 };
+use tidelog_share::{DropReason, Drops, Reply};
 use tidelog_types::{LeaderEpoch, Offset};
 
 use super::parts::{
@@ -136,6 +136,7 @@ fn hindrance_to(hindrance: Hindrance) -> Option<peer::ShareHindrance> {
         | Hindrance::Throttled
         | Hindrance::Unavailable(_)
         | Hindrance::DeadLettersUnread(..)
+        | Hindrance::Loss(..)
         | Hindrance::NoOwner(_)
         | Hindrance::ExchangeStuck(_)
         | Hindrance::ExchangeWithoutOwner
@@ -241,6 +242,7 @@ fn queue_to(report: QueueReport) -> peer::ShareQueueReport {
         sessions: one.sessions,
         acquired: one.acquired,
     };
+    let drops = report.totals.drops;
     peer::ShareQueueReport {
         partitions: report.partitions.into_iter().map(partition).collect(),
         worker_count: report.worker_count,
@@ -250,9 +252,15 @@ fn queue_to(report: QueueReport) -> peer::ShareQueueReport {
         accepted: report.totals.flow.accepted,
         released: report.totals.flow.released,
         rejected: report.totals.rejected,
-        lost_to_deletion: report.totals.lost_to_deletion,
-        lost_to_full_list: report.totals.lost_to_full_list,
-        dropped: report.totals.dropped,
+        lost_to_deletion: drops.deleted(),
+        lost_to_full_list: drops[DropReason::ListFull],
+        dropped: drops.dead(),
+        drops: drops
+            .by_reason()
+            .map(|(reason, records)| (reason.name().to_owned(), records))
+            .collect(),
+        dead_lettered: report.totals.dead_lettered,
+        loss: report.loss.map_or("", DropReason::name).to_owned(),
         metadata_index: report.metadata_index.0,
         flow: Some(flow_to(report.totals.flow)),
         recent: report.recent.map(period_to),
@@ -281,7 +289,16 @@ fn queue_from(report: peer::ShareQueueReport) -> Option<QueueReport> {
         sessions: one.sessions,
         acquired: one.acquired,
     };
+    let mut drops = Drops::default();
+    for reason in DropReason::ALL {
+        drops[reason] = report.drops.get(reason.name()).copied().unwrap_or(0);
+    }
+    if report.drops.is_empty() {
+        drops[DropReason::Deleted] = report.lost_to_deletion;
+        drops[DropReason::ListFull] = report.lost_to_full_list;
+    }
     Some(QueueReport {
+        loss: DropReason::from_name(&report.loss),
         partitions: report
             .partitions
             .into_iter()
@@ -300,9 +317,8 @@ fn queue_from(report: peer::ShareQueueReport) -> Option<QueueReport> {
                 ..flow_from(report.flow.unwrap_or_default())
             },
             rejected: report.rejected,
-            lost_to_deletion: report.lost_to_deletion,
-            lost_to_full_list: report.lost_to_full_list,
-            dropped: report.dropped,
+            dead_lettered: report.dead_lettered,
+            drops,
         },
     })
 }

@@ -8,7 +8,7 @@ use tidelog_share::report::{
     Counts, Density, Flow, Hindrance, PartitionReport, Period, Phase, QueueReport, RecordReport, Totals,
     WorkerReport,
 };
-use tidelog_share::{Grant, Labels, Reply, Request, SessionId};
+use tidelog_share::{DropReason, Drops, Grant, Labels, Reply, Request, SessionId};
 use tidelog_types::{ErrorCode, TopicId, TopicIdPartition};
 
 use super::*;
@@ -210,7 +210,10 @@ fn replies() -> Vec<Reply> {
         length: SECOND,
         flow,
     };
+    let mut drops = Drops::default();
+    drops[DropReason::NoRoute] = 6;
     let report = QueueReport {
+        loss: Some(DropReason::NoRoute),
         partitions: vec![PartitionReport {
             partition: partition(),
             offsets: Some((Offset(1), Offset(2))),
@@ -236,9 +239,8 @@ fn replies() -> Vec<Reply> {
         totals: Totals {
             flow,
             rejected: 4,
-            lost_to_deletion: 5,
-            lost_to_full_list: 6,
-            dropped: 7,
+            dead_lettered: 5,
+            drops,
         },
     };
     vec![

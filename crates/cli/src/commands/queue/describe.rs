@@ -61,6 +61,7 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
             head(&details),
             rates,
         ];
+        tables.extend((!details.dropped.is_empty()).then(|| drops(&details)));
         // A single partition would repeat the summary.
         tables.extend((wide || queue.partitions.len() > 1).then(|| partitions(queue)));
         tables.extend((!queue.workers.is_empty()).then(|| workers(queue)));
@@ -149,6 +150,14 @@ fn partitions(queue: &QueueDescription) -> Columns {
         let kind = partition.hindrance.as_ref().map(|hindrance| &hindrance.kind);
         row.extend(is_held_up.then(|| or_dash(kind)));
         columns.row(row);
+    }
+    columns
+}
+
+fn drops(details: &QueueDetails) -> Columns {
+    let mut columns = Columns::new(&["REASON", "DROPPED"]);
+    for (reason, records) in &details.dropped {
+        columns.row([reason.clone(), records.to_string()]);
     }
     columns
 }
