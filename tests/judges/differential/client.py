@@ -58,14 +58,14 @@ class Client:
         raw, requeue = self.channel.raw, step.verb == "requeue"
         for tag in tags:
             del self.held[tag]
-        # One frame can answer only the tags before the first that stays held.
-        kept = min(self.held, default=float("inf"))
-        batch = max((tag for tag in tags if step.multiple and tag < kept), default=0)
-        if batch and step.verb == "ack":
-            raw.basic_ack(batch, multiple=True)
-        elif batch:
-            raw.basic_nack(batch, multiple=True, requeue=requeue)
-        for tag in (tag for tag in tags if tag > batch):
+        # One frame also answers all earlier tags, so none of those may stay held.
+        if step.multiple and all(kept > max(tags) for kept in self.held):
+            if step.verb == "ack":
+                raw.basic_ack(max(tags), multiple=True)
+            else:
+                raw.basic_nack(max(tags), multiple=True, requeue=requeue)
+            return
+        for tag in tags:
             if step.verb == "ack":
                 raw.basic_ack(tag)
             else:

@@ -26,6 +26,7 @@ FEATURES = {
     "exchanges": 0.4,
     "bursts": 0.4,
     "trickle": 0.6,
+    "haste": 0.5,
     "large": 0.03,
     "misfits": 0.03,
 }
@@ -168,7 +169,8 @@ class Generator:
     def settle(self, name: str) -> Step:
         verb = self.pick("ack", "reject", "requeue")
         part = self.pick("all", "all", "all", "first", "last", "half", "alternate")
-        if verb != "requeue" and self.coin(0.2):
+        is_classic = self.queues[name].kind != "quorum"
+        if verb != "requeue" and is_classic and self.uses("haste"):
             then = self.pick("close", "close", "delete")
             return steps.Settle(name, verb, part, self.coin(), then=then)
         is_stubborn = verb == "requeue" and part in ("first", "last") and self.coin(0.3)

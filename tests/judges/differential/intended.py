@@ -1,7 +1,8 @@
 """The one list of intended differences from RabbitMQ.
 
 The manual's section "Differences" begins with these texts. The judge skips each step that an
-entry covers. An entry without `covers` concerns something that no program does.
+entry covers, and accepts each difference that an entry excuses. An entry with only a text
+concerns something that no program does.
 """
 
 import textwrap
@@ -9,7 +10,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
-from .steps import SHORT_MS, Declare, Delete, Publish, Step
+from .outcome import Difference
+from .steps import SHORT_MS, Declare, Delete, Publish, Settle, Step, Stop
 from .topology import Topology
 
 MANUAL = Path(__file__).parents[3] / "docs/using/rabbitmq.md"
@@ -20,6 +22,7 @@ HEADING = "## Differences\n\n"
 class Entry:
     text: str
     covers: Callable[[Step, Topology], bool] = lambda *_: False
+    excuses: Callable[[Difference], bool] = lambda _: False
 
 
 def has_refused_overflow(step: Step, _: Topology) -> bool:
@@ -40,6 +43,32 @@ def deletes_quorum_queue_conditionally(step: Step, now: Topology) -> bool:
     if not isinstance(step, Delete) or step.queue not in now.queues:
         return False
     return now.queues[step.queue].kind == "quorum" and (step.if_unused or step.if_empty)
+
+
+def requeues_beyond_length(step: Step, now: Topology) -> bool:
+    if not isinstance(step, Settle | Stop) or step.verb not in ("requeue", "close"):
+        return False
+    spec, chosen = now.queues.get(step.queue), now.driver.chosen(step)
+    if not spec or spec.kind == "quorum" or not spec.drops_head:
+        return False
+    staying = {
+        client for client in now.driver.clients_of(step.queue) if client.consumer
+    }
+    at_once = sum(map(len, chosen.values()))
+    if isinstance(step, Stop):
+        staying -= chosen.keys()
+    elif not step.multiple:
+        at_once = 1
+    return bool(staying) and now.ready[step.queue] + at_once > (spec.max_length or 0)
+
+
+def inherits_delivery_count(it: Difference) -> bool:
+    if not it.details or it.aspect not in ("redelivered", "x-delivery-count"):
+        return False
+    theirs, ours = it.details
+    is_first = ours["redelivered"] == "False" and "x-delivery-count" not in ours
+    was_rejected = "rejected" in theirs.get("x-death", "")
+    return is_first and was_rejected and "x-delivery-count" in theirs
 
 
 INTENDED = [
@@ -65,6 +94,17 @@ INTENDED = [
         "A message also expires behind the head of its queue. RabbitMQ keeps it until "
         "it reaches the head.",
         may_expire_behind_head,
+    ),
+    Entry(
+        "`x-max-length` drops no requeued message that a consumer has room for. "
+        "RabbitMQ's classic queues drop first.",
+        requeues_beyond_length,
+    ),
+    Entry(
+        "A dead letter's first delivery is never marked as repeated. RabbitMQ sets "
+        "`redelivered` and `x-delivery-count` if it was rejected from one quorum queue "
+        "into another.",
+        excuses=inherits_delivery_count,
     ),
     Entry(
         "A quorum queue can be deleted with `if-unused` or `if-empty`. RabbitMQ closes "

@@ -120,7 +120,7 @@ class Lockstep:
             is_late = time.monotonic() > deadline
             actual = await driver.observe()
             found = differences(expected, actual, scope)
-            difference = next((d for d in found if d.aspect not in self.ignored), None)
+            difference = next(filter(self.matters, found), None)
             # Waiting cannot take a delivery back.
             if not difference or difference.aspect not in (
                 "replies",
@@ -135,6 +135,10 @@ class Lockstep:
                 break
         driver.end_step()
         return difference
+
+    def matters(self, difference: Difference) -> bool:
+        is_listed = any(entry.excuses(difference) for entry in INTENDED)
+        return not is_listed and difference.aspect not in self.ignored
 
 
 def ttl_s(driver: Driver, step: Step, flow: Flow) -> float:

@@ -44,6 +44,10 @@ class Difference:
     place: str
     expected: object
     actual: object
+    # Both servers' details of the delivery, if the difference lies in them.
+    details: tuple[dict[str, str], dict[str, str]] | None = field(
+        default=None, repr=False
+    )
 
 
 def differences(
@@ -61,7 +65,9 @@ def differences(
             aspect = "missing" if len(got) < len(wanted) else "surplus"
             yield Difference(aspect, f"deliveries of {queue}", len(wanted), len(got))
         elif scope.has_identities and numbers[0] != numbers[1]:
-            yield Difference("messages", f"deliveries of {queue}", *numbers)
+            yield Difference(
+                "messages", f"deliveries of {queue}", numbers[0], numbers[1]
+            )
     if expected.ready != actual.ready:
         yield Difference("ready", "the queues", expected.ready, actual.ready)
     if scope.has_identities:
@@ -74,7 +80,7 @@ def within_queue(
 ) -> Iterator[Difference]:
     orders = [ranges([d.number for d in side]) for side in (wanted, got)]
     if queue in scope.ordered and orders[0] != orders[1]:
-        yield Difference("order", f"deliveries of {queue}", *orders)
+        yield Difference("order", f"deliveries of {queue}", orders[0], orders[1])
     due, served = (Counter(d.client for d in side) for side in (wanted, got))
     is_uneven = any(abs(due[c] - served[c]) > max(2, due[c] / 2) for c in due | served)
     if (queue in scope.fair and is_uneven) or (queue in scope.exact and due != served):
@@ -83,7 +89,9 @@ def within_queue(
         left, right = dict(one.details), dict(other.details)
         for name in sorted({name for name, _ in left.items() ^ right.items()}):
             place = f"message {one.number} of {queue}"
-            yield Difference(name, place, left.get(name), right.get(name))
+            yield Difference(
+                name, place, left.get(name), right.get(name), (left, right)
+            )
 
 
 def ranges(numbers: list[int]) -> str:

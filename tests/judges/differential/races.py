@@ -25,10 +25,12 @@ class Flow:
 
     # For each queue, the number of sources that act on it concurrently.
     sources: Counter[str] = field(default_factory=Counter)
-    # The queues that may get new messages, get them in any order, and send dead letters.
+    # The queues that may get new messages, and get them in any order.
     filled: set[str] = field(default_factory=set)
     unordered: set[str] = field(default_factory=set)
+    # The queues that may send dead letters, and get them.
     senders: set[str] = field(default_factory=set)
+    receivers: set[str] = field(default_factory=set)
     # The numbers of the messages that return to a queue in any order.
     returns: dict[str, set[int]] = field(default_factory=dict)
     # The queues whose consumers hold nothing before the step.
@@ -57,8 +59,7 @@ class Races:
             return subscribers + step.count <= MAX_SUBSCRIBERS
         if isinstance(step, steps.Publish):
             return subscribers * step.count <= MAX_COPIES and not any(
-                self.may_overshoot(queue, now.ready[queue] + step.count)
-                or (step.expiration == steps.SHORT_MS and now.queues[queue].max_length)
+                self.has_racy_limit(queue, step)
                 for queue in now.targets(step.exchange, step.key)
             )
         if not (spec := now.queues.get(step.queue)):
@@ -69,7 +70,7 @@ class Races:
                 is_lossy = spec.has_short_ttl or spec.max_length is not None
                 return (
                     all(other.mode == step.mode for other in consumers)
-                    and not (step.mode == "ack" and is_lossy)
+                    and not (step.has_racy_room and is_lossy)
                     and not (step.prefetch and queue in self.shuffled)
                 )
             case steps.Get():
@@ -96,6 +97,16 @@ class Races:
             case steps.Delete():
                 return queue not in self.debtors
         return True
+
+    def has_racy_limit(self, queue: str, step: steps.Publish) -> bool:
+        spec, length = (
+            self.topology.queues[queue],
+            self.topology.ready[queue] + step.count,
+        )
+        # Messages that expire during a burst make room for its rest.
+        expires = steps.SHORT_MS in (spec.message_ttl, step.expiration)
+        overflows = spec.max_length is not None and length > spec.max_length
+        return (expires and overflows) or self.may_overshoot(queue, length)
 
     def may_overshoot(self, queue: str, length: int) -> bool:
         """A full quorum queue notifies its publishers, and takes what they send until then."""
@@ -153,6 +164,7 @@ class Races:
         if self.topology.queues[queue].dead_letter_exchange is not None:
             flow.senders.add(queue)
         for target in self.topology.letter_targets(queue):
+            flow.receivers.add(target)
             self.fill(flow, target, is_unordered)
 
     def scope(self, step: Step, flow: Flow, outcome: Outcome) -> Scope | None:
@@ -211,14 +223,12 @@ class Races:
         is_contended = flow.sources[queue] > 1 and (
             has_consumers or queue in flow.senders
         )
-        # A queue that is full for a moment may be empty again after the step.
-        is_transient = (
-            spec.has_short_ttl and spec.max_length is not None and queue in flow.senders
-        )
+        # Dead letters may fill a queue for a moment, until they expire there.
+        is_transient = spec.has_short_ttl and spec.max_length is not None
         return (
             self.may_overshoot(queue, ready)
             or (is_limited and (is_paused or is_contended))
-            or (is_transient and queue in flow.unordered)
+            or (is_transient and queue in flow.receivers)
         )
 
     def record_holders(
@@ -231,7 +241,7 @@ class Races:
             scope.ordered.add(queue)
         elif delivered:
             self.mixed.add(queue)
-        has_fixed_room = all(consumer.mode != "ack" for consumer in consumers)
+        has_fixed_room = not any(consumer.has_racy_room for consumer in consumers)
         if is_single:
             scope.exact.add(queue)
         elif queue in flow.idle and has_fixed_room and delivered < UNSENT_LIMIT:

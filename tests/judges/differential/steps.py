@@ -78,6 +78,11 @@ class Consume:
     mode: Literal["hold", "ack", "no-ack"] = "hold"
     priority: int | None = None
 
+    @property
+    def has_racy_room(self) -> bool:
+        """True if acks make room during a burst. Quorum queues also limit `no-ack`."""
+        return self.mode != "hold" and self.prefetch > 0
+
 
 @dataclass(frozen=True)
 class Subscribe:
