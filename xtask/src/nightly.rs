@@ -48,6 +48,8 @@ enum Step {
     Demo,
     /// Run every judge against a release build
     Judges,
+    /// Compare 2,000 generated AMQP programs at a release build and at RabbitMQ
+    Differential,
     /// Install Tidelog and its client as users do
     Outside,
     /// Test the Helm chart on a real Kubernetes node, which needs root and cgroup v1
@@ -118,6 +120,10 @@ impl Step {
             Self::Judges => proving::judges(&JudgesArgs {
                 release: true,
                 rest: Vec::new(),
+            }),
+            Self::Differential => proving::judges(&JudgesArgs {
+                release: true,
+                rest: vec!["differential".to_owned(), "--seeds=0..2000".to_owned()],
             }),
             Self::Outside => outside(&OutsideArgs::default()),
             Self::Helm => helm_chart(),

@@ -15,6 +15,11 @@ use super::servers::{Leaders, Servers};
 /// Flags of every Erlang machine, including the short-lived ones that a node starts.
 const ERLANG_FLAGS: &str = "-start_epmd false -kernel inet_dist_use_interface {127,0,0,1}";
 
+/// Flags of the differential judge's node. It does not spin while idle, and retries dead letters
+/// every second.
+const REFERENCE_FLAGS: &str = "+sbwt none +sbwtdcpu none +sbwtdio none \
+    -rabbit dead_letter_worker_publisher_confirm_timeout 1000";
+
 /// The protocol that the nodes serve to clients.
 #[derive(Clone, Copy)]
 pub enum Protocol {
@@ -27,6 +32,20 @@ pub async fn start(protocol: Protocol) -> Result<Servers> {
 }
 
 pub async fn start_through(launcher: Option<&Path>, protocol: Protocol) -> Result<Servers> {
+    start_nodes(launcher, protocol, BROKERS, "").await
+}
+
+/// Starts the single node that the differential judge compares Tidelog with.
+pub async fn start_reference() -> Result<Servers> {
+    start_nodes(None, Protocol::Amqp, 1, REFERENCE_FLAGS).await
+}
+
+async fn start_nodes(
+    launcher: Option<&Path>,
+    protocol: Protocol,
+    count: u32,
+    flags: &str,
+) -> Result<Servers> {
     let prefix = programs::rabbitmq().await?;
     let mut servers = Servers::new("rabbitmq", launcher)?;
     let folder = servers.folder().to_owned();
@@ -39,13 +58,13 @@ pub async fn start_through(launcher: Option<&Path>, protocol: Protocol) -> Resul
     mapper.args(["-address", "127.0.0.1", "-port", &mapper_port.to_string()]);
     servers.start_service("epmd", mapper_port, &mut mapper).await?;
 
-    let (clients, peers) = (servers.reserve(BROKERS)?, servers.reserve(BROKERS)?);
+    let (clients, peers) = (servers.reserve(count)?, servers.reserve(count)?);
     servers.admin_ports.clone_from(&peers);
     let path = format!("{}:{}", prefix.join("bin").display(), std::env::var("PATH")?);
     for (id, (port, peer_port)) in (1..).zip(clients.into_iter().zip(peers)) {
         let name = format!("rabbit{id}");
         let config = folder.join(format!("{name}.conf"));
-        std::fs::write(&config, configuration(protocol, port)?)?;
+        std::fs::write(&config, configuration(protocol, port, count)?)?;
         let plugins = folder.join(format!("{name}.plugins"));
         if matches!(protocol, Protocol::Streams) {
             std::fs::write(&plugins, "[rabbitmq_stream].")?;
@@ -55,6 +74,7 @@ pub async fn start_through(launcher: Option<&Path>, protocol: Protocol) -> Resul
         // lets Ctrl-C end the node.
         node.env("RABBITMQ_ALLOW_INPUT", "true")
             .args(["-noinput", "+Bd"])
+            .args(flags.split_whitespace())
             .env("PATH", &path)
             .env("HOME", &folder)
             .env("ERL_AFLAGS", ERLANG_FLAGS)
@@ -106,7 +126,7 @@ pub async fn leaders(nodes: &Servers, prefix: &str, count: usize) -> Result<Lead
     })
 }
 
-fn configuration(protocol: Protocol, port: u16) -> Result<String> {
+fn configuration(protocol: Protocol, port: u16, count: u32) -> Result<String> {
     let listeners = match protocol {
         Protocol::Amqp => format!("listeners.tcp.1 = 127.0.0.1:{port}"),
         // Like the other systems, the nodes share the streams' leaderships.
@@ -122,7 +142,7 @@ fn configuration(protocol: Protocol, port: u16) -> Result<String> {
          distribution.listener.interface = 127.0.0.1\n\
          cluster_formation.peer_discovery_backend = classic_config\n"
     );
-    for id in 1..=BROKERS {
+    for id in 1..=count {
         writeln!(
             text,
             "cluster_formation.classic_config.nodes.{id} = rabbit{id}@localhost"

@@ -11,6 +11,7 @@ mod balancer;
 mod by_name;
 mod celery_failover;
 mod crates;
+mod differential;
 mod exactly_once;
 mod franz_go;
 mod java;
@@ -59,6 +60,8 @@ struct Args {
     /// The server for the AMQP suites; by default Tidelog, and both for amqp-clients
     #[arg(long, value_enum, requires = "judges")]
     at: Option<amqp::Server>,
+    #[command(flatten)]
+    programs: differential::Programs,
 }
 
 #[derive(Clone, Copy, ValueEnum)]
@@ -113,6 +116,8 @@ enum Judge {
     AmqpClients,
     /// Celery finishes 2,000 tasks over AMQP while brokers are killed
     CeleryFailover,
+    /// Generated AMQP programs, whose outcomes are compared with those at RabbitMQ
+    Differential,
 }
 
 #[tokio::main]
@@ -163,6 +168,7 @@ impl Judge {
             | Self::Kombu
             | Self::Celery
             | Self::AmqpClients => amqp::judge(&self.name(), folder, only, args.at).await,
+            Self::Differential => differential::judge(folder, &args.programs, args.at).await,
             _ if matches!(args.at, Some(amqp::Server::Rabbitmq)) => bail!("it cannot run at RabbitMQ"),
             Self::CeleryFailover => celery_failover::judge(folder, only).await,
             Self::Librdkafka => librdkafka::judge(only).await,
