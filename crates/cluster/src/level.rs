@@ -215,7 +215,8 @@ fn required_level(command: &Command) -> Option<(FeatureLevel, String)> {
         }
         Command::AlterRouting(_) | Command::ExpireQueues(_) => return Some((FIFTH, ROUTING.to_owned())),
         Command::CreateQueue(create) if create.extras.declaration.is_some() => {
-            return Some((FIFTH, ROUTING.to_owned()));
+            let of_configs = Some(level_of_queue(&create.configs, &[])).filter(|(level, _)| *level > FIFTH);
+            return of_configs.or_else(|| Some((FIFTH, ROUTING.to_owned())));
         }
         Command::CreateQueue(create) => return Some(level_of_queue(&create.configs, &[])),
         Command::AlterQueue(alter) => return Some(level_of_queue(&alter.set, &alter.remove)),

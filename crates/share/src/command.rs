@@ -187,6 +187,8 @@ pub enum Outcome {
         delay: Option<Duration>,
         reason: Option<Arc<str>>,
     },
+    /// A release without a delay, for which an AMQP consumer has asked (W17).
+    Requeue,
     /// The record is dead.
     Reject { reason: Option<Arc<str>> },
     /// The lock begins again, with this duration or else the queue's.
@@ -219,6 +221,8 @@ pub enum CopyResult {
     Missing,
     /// The topic did not take the copy. It is tried again after a minute.
     Refused,
+    /// The dead-letter exchange has no queue for it yet, or a full one. It is tried again soon.
+    Deferred,
 }
 
 /// The leader's answer to an audit.
@@ -337,6 +341,8 @@ pub struct AcquiredRange {
     pub delivery: u32,
     /// Time of the first delivery in milliseconds since 1970, or 0 from an older coordinator.
     pub first_delivery_ms: i64,
+    /// In a quorum queue, the range's place in the order of the hand-out (W17). Otherwise 0.
+    pub rank: u32,
     /// The epoch of the leader in whose log the queue found the records. Their read names it (W13).
     pub scan_epoch: Option<LeaderEpoch>,
 }

@@ -256,7 +256,7 @@ impl Coordinator {
             Note::Keep(session, records) => queue.consumers.keep_for(session, records),
             Note::Name(session, name) => queue.name(session, name),
             Note::Resumed(session) => queue.note_resumed(session),
-            Note::Turn(partition) => queue.turn = Some(partition),
+            Note::Turn(partition, streak) => (queue.turn, queue.streak) = (Some(partition), streak),
             Note::Served(tenants) => {
                 for tenant in tenants {
                     queue.tenants.note_served(tenant);

@@ -10,7 +10,7 @@ use tidelog_types::mutant::{self, Mutant};
 
 use crate::ids::{Grant, SessionId};
 use crate::line::{Attempt, Lane, Line, put};
-use crate::record::{Entry, State};
+use crate::record::{DeadCause, Entry, State};
 use crate::report::Counts;
 use crate::user_locks::UserLocks;
 
@@ -20,18 +20,26 @@ pub(crate) struct Rules {
     delivery_limit: Option<u32>,
     is_ordered: bool,
     pub(crate) is_fair: bool,
+    is_quorum: bool,
+    /// Set if dead records are dropped. True if those at their delivery limit stay.
+    drops_dead: Option<bool>,
     max_priority: u8,
     backoff: Duration,
     max_backoff: Duration,
 }
 
 impl Rules {
-    pub(crate) const fn of(settings: &QueueSettings) -> Self {
+    pub(crate) fn of(settings: &QueueSettings) -> Self {
         Self {
             delivery_limit: settings.delivery_limit,
             is_ordered: settings.ranking.orders_by_key,
             is_fair: settings.ranking.tenant.is_some(),
-            max_priority: settings.ranking.max_priority,
+            is_quorum: settings.ranking.is_quorum,
+            drops_dead: settings.drops_dead.then_some(settings.keeps_at_limit),
+            max_priority: settings
+                .ranking
+                .max_priority
+                .max(settings.ranking.is_quorum.into()),
             backoff: settings.backoff,
             max_backoff: settings.max_backoff,
         }
@@ -61,6 +69,8 @@ pub(crate) struct Index {
     /// Visible, and without a delivery left. They are about to be marked dead.
     pub(crate) spent: BTreeSet<Offset>,
     pub(crate) dead: BTreeSet<Offset>,
+    /// Those of them that are about to be dropped.
+    pub(crate) to_drop: BTreeSet<Offset>,
     /// Not visible yet, by the time at which they will be.
     pub(crate) timers: BTreeSet<(Duration, Offset)>,
     /// Neither dead nor acquired, by the end of their time to live.
@@ -147,6 +157,7 @@ impl Index {
             _ if state.dead.is_some() || self.hidden_until(state) > self.now => None,
             (0, _) => Some(Attempt::First),
             (_, Some(0)) => None,
+            _ if self.rules.is_quorum => Some(Attempt::Repeat),
             (_, Some(1)) if !mutant::is_on(Mutant::BatchLastDelivery) => Some(Attempt::Last),
             _ => Some(Attempt::Repeat),
         }
@@ -180,6 +191,14 @@ impl Index {
         let count = |count: &mut u64| *count = if adds { *count + records } else { *count - records };
         if state.dead.is_some() {
             put(&mut self.dead, last, adds);
+            let is_spent = state.dead == Some(DeadCause::DeliveryLimit);
+            if self
+                .rules
+                .drops_dead
+                .is_some_and(|keeps_spent| !(keeps_spent && is_spent))
+            {
+                put(&mut self.to_drop, last, adds);
+            }
             count(&mut self.counts.dead);
             return None;
         }
@@ -204,7 +223,10 @@ impl Index {
             }
             match self.attempt(state) {
                 None => put(&mut self.spent, last, adds),
-                Some(attempt) if key.is_none() => self.line.file((attempt, lane, last), adds),
+                Some(attempt) if key.is_none() => match state.comeback.filter(|_| self.rules.is_quorum) {
+                    Some(comeback) => put(&mut self.line.comebacks, (comeback, last), adds),
+                    None => self.line.file((attempt, lane, last), adds),
+                },
                 Some(_) => {}
             }
             if key.is_some() {
@@ -219,7 +241,11 @@ impl Index {
             if is_acquired {
                 tally(&mut self.held, session, count);
             }
-            if is_acquired && state.deliveries > 1 && self.deliveries_left(state) == Some(0) {
+            if is_acquired
+                && !self.rules.is_quorum
+                && state.deliveries > 1
+                && self.deliveries_left(state) == Some(0)
+            {
                 put(&mut self.last_holders, (session, last), adds);
             }
         }

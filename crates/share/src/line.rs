@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tidelog_types::Offset;
 
+use crate::record::Comeback;
+
 /// The records of one tenant that have one priority. They go by age.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Lane {
@@ -44,6 +46,8 @@ pub(crate) struct Line {
     by_attempt: [BTreeSet<(Lane, Offset)>; 3],
     /// Number of entries by priority, except last repetitions and the priority 0.
     priorities: BTreeMap<u8, usize>,
+    /// A quorum queue's released entries, which are in no lane (W17).
+    pub(crate) comebacks: BTreeSet<(Comeback, Offset)>,
 }
 
 impl Line {
@@ -52,7 +56,7 @@ impl Line {
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.by_attempt.iter().all(BTreeSet::is_empty)
+        self.by_attempt.iter().all(BTreeSet::is_empty) && self.comebacks.is_empty()
     }
 
     /// Returns the keys of the first `count` entries, whatever their attempts.
@@ -63,7 +67,11 @@ impl Line {
             .flat_map(|set| set.iter().take(count))
             .collect();
         head.sort_unstable();
-        head.into_iter().take(count).map(|(_, last)| *last).collect()
+        let comebacks = self.comebacks.iter().map(|(_, last)| *last);
+        comebacks
+            .chain(head.into_iter().map(|(_, last)| *last))
+            .take(count)
+            .collect()
     }
 
     /// Adds an entry, or removes it.

@@ -39,6 +39,8 @@ pub(crate) struct Partition {
     pub(crate) copy: Job,
     /// Dead records that the dead-letter topic refused, and the time at which they are tried again.
     pub(crate) refused_copies: (BTreeSet<Offset>, Duration),
+    /// The time since which copies have been deferred, and none has succeeded.
+    pub(crate) deferred_since: Option<Duration>,
     /// The end of the pause after a failed read (W10).
     pub(crate) unread_until: Option<Duration>,
     /// The new records below this offset do not expire until this time (W16).
@@ -205,7 +207,11 @@ impl Partition {
         let index = self.list.index();
         let is_running_out = index.counts.available <= limits.lookahead_records / 2 || index.unblocked() == 0;
         let needs_newest = settings.ranking.lets_overtake() || kept_length(settings).is_some();
-        (is_running_out || needs_newest) && self.list.entries().len() < max_entries
+        // Most quorum queues use no priorities, so they look further only while that is cheap.
+        let seeks_urgent = settings.ranking.is_quorum
+            && index.counts.acquired > 0
+            && (self.list.entries().len() as u64) < limits.lookahead_records.min(max_entries as u64 / 2);
+        (is_running_out || needs_newest || seeks_urgent) && self.list.entries().len() < max_entries
     }
 
     /// Returns the records whose time to live has ended, unless they are on their way (W16).

@@ -42,6 +42,8 @@ pub(crate) struct Queue {
     pub(crate) resumed: VecDeque<SessionId>,
     /// The partition that was last handed out from.
     pub(crate) turn: Option<TopicIdPartition>,
+    /// In a quorum queue, the number of urgent records since the last normal one (W17).
+    pub(crate) streak: u64,
     /// True if something has changed since the waiters were last served.
     pub(crate) should_grant: bool,
     /// Set if the log refused the queue's own last write: the time of the next attempt.

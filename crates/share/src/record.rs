@@ -1,5 +1,6 @@
 //! The records of `__share_group_state`. Each sets or removes the value of one key.
 
+use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -106,6 +107,17 @@ pub struct State {
     pub dead: Option<DeadCause>,
     /// The reason that a worker last gave.
     pub reason: Option<Arc<str>>,
+    /// It is not stored, so after a failover the record has its first place again.
+    pub comeback: Option<Comeback>,
+}
+
+/// The place of a released record in a quorum queue (W17).
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Comeback {
+    /// The record waits for the first deliveries below this offset.
+    pub(crate) behind: Offset,
+    /// Counts the queue's releases.
+    pub(crate) number: NonZeroU64,
 }
 
 /// Why a record gets no further delivery.

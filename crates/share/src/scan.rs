@@ -27,6 +27,8 @@ pub const EXPIRES_AT_HEADER: &str = "tidelog.expires-at";
 const ROUNDING_MS: i64 = 100;
 /// A shorter time to live counts as this one, so that a waiting worker still gets the record.
 const MIN_LIFETIME_MS: i64 = 50;
+/// The lowest priority that a quorum queue treats as high.
+const URGENT: i64 = 5;
 
 /// A coordinator's request to a leader.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -273,7 +275,10 @@ impl Runs {
             }
         }
         let labels = Labels {
-            priority: priority.map_or(0, |own| own.min(ranking.max_priority.into()) as u8),
+            priority: match priority.unwrap_or(0) {
+                own if ranking.is_quorum => (own >= URGENT).into(),
+                own => own.min(ranking.max_priority.into()) as u8,
+            },
             key: ranking.orders_by_key.then(key).flatten(),
             tenant: tenant.unwrap_or(0),
         };

@@ -228,7 +228,7 @@ impl Partition {
         if self.expired(at.now.wall_ms).next().is_some() || !index.spent.is_empty() {
             return Some(Task::Expire(id));
         }
-        if settings.drops_dead && !index.dead.is_empty() {
+        if !index.to_drop.is_empty() {
             return Some(Task::DropDead(id));
         }
         let keeps_dead = settings.holds_retention || settings.forwards_dead();

@@ -14,7 +14,7 @@ use tidelog_cluster::queue::QueueImage;
 use tidelog_cluster::routing::MemoryQueueId;
 use tidelog_share::command::Outcome;
 use tidelog_types::Refusal;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::state::{Consumer, Item, MemoryEntry, Source, Task};
 use super::{ITEM_EFFORT, Session};
@@ -238,11 +238,12 @@ impl Session {
             ..
         } = stored;
         let mut message = message_of(record, queue.declared_name());
-        if delivery > 1 && queue.settings.delivery_limit.is_some() {
+        if delivery > 1 && (queue.settings.is_quorum || queue.settings.delivery_limit.is_some()) {
             message.set_delivery_count(delivery - 1);
         }
         let (number, needs_ack) = (recipient.channel, recipient.needs_ack);
-        self.deliver(recipient, message, delivery > 1, Item::Stored(receipt));
+        let deadline = queue.settings.consumer_timeout.map(|time| Instant::now() + time);
+        self.deliver(recipient, message, delivery > 1, Item::Stored(receipt, deadline));
         if !needs_ack {
             self.accept_when_sent(number, receipt);
         }

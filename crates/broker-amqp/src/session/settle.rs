@@ -10,8 +10,9 @@ use tidelog_amqp::death::Reason;
 use tidelog_amqp::{Error, Method, MethodKind, ReplyCode};
 use tidelog_share::Receipt;
 use tidelog_share::command::Outcome;
+use tokio::time::Instant;
 
-use super::state::Item;
+use super::state::{Item, Phase};
 use super::{ITEM_EFFORT, Session};
 use crate::convert::error_of;
 use crate::stored::{self, Outcomes, RENEWAL_INTERVAL};
@@ -23,10 +24,11 @@ pub(super) struct Locks {
     is_renewal_due: bool,
 }
 
-const fn outcome_of(verdict: Verdict) -> Outcome {
+fn outcome_of(verdict: Verdict, phase: Phase) -> Outcome {
     match verdict {
         Verdict::Accept => Outcome::Accept,
         Verdict::Reject => Outcome::Reject { reason: None },
+        Verdict::Requeue if phase == Phase::Open => Outcome::Requeue,
         Verdict::Requeue => Outcome::Release {
             delay: Some(Duration::ZERO),
             reason: None,
@@ -70,10 +72,12 @@ impl Session {
                 self.wake_full(id);
             }
             match item {
-                Item::Stored(receipt) => {
+                Item::Stored(receipt, _) => {
                     if let Ok(channel) = self.channel(number) {
                         channel.requeues += usize::from(verdict == Verdict::Requeue);
-                        channel.settlements.push((receipt, outcome_of(verdict)));
+                        channel
+                            .settlements
+                            .push((receipt, outcome_of(verdict, channel.phase)));
                     }
                 }
                 Item::Memory(queue, entry) => {
@@ -102,7 +106,7 @@ impl Session {
         }
         let requeues = all
             .iter()
-            .filter(|(_, outcome)| matches!(outcome, Outcome::Release { .. }));
+            .filter(|(_, outcome)| matches!(outcome, Outcome::Release { .. } | Outcome::Requeue));
         let (count, requeues) = (all.len(), requeues.count());
         let work = stored::settle(Arc::clone(&self.client), all);
         self.spawn(work, move |session, result| {
@@ -148,12 +152,31 @@ impl Session {
         }
     }
 
+    /// Closes the channels that hold a message beyond its queue's consumer timeout.
+    fn close_overdue(&mut self) {
+        let now = Instant::now();
+        let is_overdue = |item: &Item| matches!(item, Item::Stored(_, Some(deadline)) if *deadline <= now);
+        let overdue = self
+            .channels
+            .iter()
+            .filter(|(_, channel)| channel.rules.held().any(is_overdue));
+        let overdue: Vec<u16> = overdue.map(|(number, _)| *number).collect();
+        for number in overdue {
+            let text = format!(
+                "delivery acknowledgement on channel {number} timed out; acknowledge sooner, or raise the \
+                 queue's share.consumer.timeout.ms"
+            );
+            self.fail(number, &ReplyCode::PreconditionFailed.because(text), None);
+        }
+    }
+
     fn renew_locks(&mut self) {
+        self.close_overdue();
         self.locks.is_renewal_due = false;
         self.locks.unsent.shrink_to_fit();
         let held = self.channels.values().flat_map(|channel| channel.rules.held());
         let held = held.filter_map(|item| match item {
-            Item::Stored(receipt) => Some(*receipt),
+            Item::Stored(receipt, _) => Some(*receipt),
             Item::Memory(..) => None,
         });
         let all: Vec<_> = held

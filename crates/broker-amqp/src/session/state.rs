@@ -14,6 +14,7 @@ use tidelog_broker::service::publishing::{MailCharge, MailboxGuard};
 use tidelog_broker::service::queues::work::Worker;
 use tidelog_cluster::routing::{MemoryQueueId, QueueOptions};
 use tidelog_share::Receipt;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::mailbox::QueueMailbox;
@@ -31,7 +32,8 @@ pub(super) type MemoryEntry = Box<Entry<MailCharge>>;
 
 /// A message that waits for its acknowledgement.
 pub(super) enum Item {
-    Stored(Receipt),
+    /// It has the end of its queue's consumer timeout.
+    Stored(Receipt, Option<Instant>),
     Memory(MemoryQueueId, MemoryEntry),
 }
 

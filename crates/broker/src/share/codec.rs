@@ -211,6 +211,7 @@ fn open_to(last: Offset, Entry { first, state }: &Entry) -> Value {
 fn open_from(last: u64, open: stored::ShareOpen) -> Result<Entry, CodecError> {
     let dead = stored::ShareDeadCause::try_from(open.dead).map_err(|error| damaged(&error))?;
     let state = State {
+        comeback: None,
         visible: Visibility {
             at_ms: open.visible_at_ms,
             wait_ms: open.wait_ms,

@@ -6,7 +6,7 @@ use std::sync::Weak;
 use tidelog_cluster::image::{ClusterImage, TopicImage};
 use tidelog_cluster::queue::QueueImage;
 use tidelog_share::command::{CopyResult, DeadLetter, DeadLetters};
-use tidelog_share::{Command, Span, dispatch};
+use tidelog_share::{Command, DropReason, Span, dispatch};
 use tidelog_types::{ErrorCode, Offset, PartitionIndex, Refusal, TopicIdPartition};
 
 use super::calls::{Content, QueueRecord, Read};
@@ -169,6 +169,10 @@ impl Progress {
         let mut passing = None;
         for (offset, outcome) in forwarder.forward(source, records).await? {
             match outcome {
+                Ok(CopyResult::Dropped(reason)) if source.0.settings.awaits_route => {
+                    self.copies.push((offset, CopyResult::Deferred));
+                    self.error = Some(deferral(reason));
+                }
                 Ok(result) => self.copies.push((offset, result)),
                 Err(error) if error.code.is_retriable() => passing = Some(error),
                 Err(error) => self.fail([offset].into_iter(), error),
@@ -201,6 +205,14 @@ impl Progress {
         }
         error.map_or(Ok(()), Err)
     }
+}
+
+fn deferral(reason: DropReason) -> Refusal {
+    let (text, advice) = match reason {
+        DropReason::TargetFull => ("one of its queues is full", "they follow once that has room"),
+        _ => ("it has no queue that takes them", "they follow once one is bound"),
+    };
+    Refusal::new(ErrorCode::PolicyViolation, text).with_advice(advice)
 }
 
 /// Returns the job's dead-letter topic, or `None` for an exchange.

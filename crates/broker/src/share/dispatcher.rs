@@ -152,6 +152,8 @@ pub struct Message {
     pub delivery: u32,
     /// Time of the first delivery in milliseconds since 1970, or 0 from an older coordinator.
     pub first_delivery_ms: i64,
+    /// See [`tidelog_share::command::AcquiredRange::rank`].
+    pub rank: u32,
     pub record: QueueRecord,
 }
 
@@ -434,6 +436,7 @@ impl Session {
                 receipt,
                 delivery: range.delivery,
                 first_delivery_ms: range.first_delivery_ms,
+                rank: range.rank,
                 record,
             })
         })

@@ -147,6 +147,7 @@ fn scan_to(scan: Scan) -> peer::ShareScan {
         is_lazy: scan.is_lazy,
         is_eager: scan.is_eager,
         orders_by_key: scan.ranking.orders_by_key,
+        is_quorum: scan.ranking.is_quorum,
         max_priority: scan.ranking.max_priority.into(),
         tenant: scan.ranking.tenant.map(|tenant| match tenant {
             Tenant::Key => WireTenant::TenantIsKey(true),
@@ -175,6 +176,7 @@ fn scan_from(scan: peer::ShareScan) -> Option<Scan> {
         until: filter.until.map(Offset),
         ranking: Precedence {
             orders_by_key: scan.orders_by_key,
+            is_quorum: scan.is_quorum,
             max_priority: scan.max_priority.try_into().ok()?,
             tenant: scan.tenant.map(|tenant| match tenant {
                 WireTenant::TenantIsKey(_) => Tenant::Key,

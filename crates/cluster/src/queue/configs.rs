@@ -25,6 +25,7 @@ const MAX_VALUE_BYTES: usize = 255;
 const MAX_FILTER_BYTES: usize = 3000;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a config of its own")]
 pub struct QueueSettings {
     /// Time for which a worker holds a record, unless it asks for another.
     pub lock: Duration,
@@ -44,6 +45,13 @@ pub struct QueueSettings {
     pub dead_letter_topic: Option<TopicName>,
     pub dead_letter_exchange: Option<Arc<DeadLetterExchange>>,
     pub drops_dead: bool,
+    /// True if `drops_dead` spares the records that have used up their deliveries.
+    pub keeps_at_limit: bool,
+    /// True if a dead record waits while its exchange has no queue for it, or a full one.
+    pub awaits_route: bool,
+    pub is_quorum: bool,
+    /// Time for which an AMQP client may hold a message.
+    pub consumer_timeout: Option<Duration>,
     /// Number of available records beyond which `overflow` applies.
     pub max_length: Option<u64>,
     pub overflow: Overflow,
@@ -64,6 +72,8 @@ pub struct Precedence {
     pub max_priority: u8,
     /// If set, the tenant with the fewest acquired records is served first.
     pub tenant: Option<Tenant>,
+    /// True for the order of RabbitMQ's quorum queues. Any of the other rules replaces it.
+    pub is_quorum: bool,
 }
 
 impl Precedence {
@@ -125,6 +135,14 @@ impl QueueSettings {
         // Neither can fail, because `text` returns only valid values.
         let _ = filter.set_subjects(text(SUBJECTS));
         let _ = filter.set_headers(text(HEADERS));
+        let is_quorum = text(QUEUE_TYPE) == "quorum";
+        let mut ranking = Precedence {
+            orders_by_key: text(ORDER) == "key",
+            max_priority: text(MAX_PRIORITY).parse().unwrap_or_default(),
+            tenant: tenant(text(FAIR)),
+            is_quorum: false,
+        };
+        ranking.is_quorum = is_quorum && ranking == Precedence::default();
         Self {
             lock: time(LOCK_MS).unwrap_or_default(),
             delivery_limit: text(DELIVERY_LIMIT).parse().ok(),
@@ -144,11 +162,11 @@ impl QueueSettings {
             copies_content: flag(COPY_CONTENT),
             holds_retention: flag(RETENTION_HOLD),
             filter: Arc::new(filter),
-            ranking: Precedence {
-                orders_by_key: text(ORDER) == "key",
-                max_priority: text(MAX_PRIORITY).parse().unwrap_or_default(),
-                tenant: tenant(text(FAIR)),
-            },
+            keeps_at_limit: flag(KEEP_AT_LIMIT),
+            awaits_route: text(DEAD_LETTER_STRATEGY) == "at-least-once",
+            is_quorum,
+            consumer_timeout: time(CONSUMER_TIMEOUT_MS),
+            ranking,
         }
     }
 

@@ -12,10 +12,15 @@ use super::dead_letters::DeadLetterExchange;
 use super::names::{MAX_NAME_BYTES, Vhost, is_line_break};
 use super::refusals::{check_equal, invalid_argument, short_text};
 use super::value::{Arguments, Value};
+use crate::ids::FeatureLevel;
 
 /// Stands for a time to live of 0 in a stored queue, so that a waiting consumer gets the message.
 const INSTANT_TTL: Duration = Duration::from_millis(50);
 const MAX_TIME_MS: i64 = MAX_TIME_TO_LIVE.as_millis() as i64;
+/// The deliveries of a message in a quorum queue that declares no limit, as in RabbitMQ 4.
+const QUORUM_DELIVERIES: u32 = 21;
+/// The arguments that 1.0.0 neither stored nor compared, so declarations may differ in them.
+const UNCOMPARED: [&str; 3] = ["x-queue-type", "x-dead-letter-strategy", "x-consumer-timeout"];
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QueueDeclaration {
@@ -108,7 +113,8 @@ impl QueueDeclaration {
         let (subject, both) = (received.subject(), [received, self]);
         check_equal(&subject, "durable", both.map(|one| Some(one.durable)))?;
         check_equal(&subject, "auto_delete", both.map(|one| Some(one.auto_delete)))?;
-        let mut names = self.arguments.keys().chain(received.arguments.keys());
+        let names = self.arguments.keys().chain(received.arguments.keys());
+        let mut names = names.filter(|name| !UNCOMPARED.contains(&name.as_str()));
         names.try_for_each(|name| check_equal(&subject, name, both.map(|one| one.arguments.get(name))))
     }
 
@@ -140,8 +146,8 @@ impl QueueDeclaration {
         !self.durable || self.auto_delete || self.options.expires.is_some()
     }
 
-    /// Returns the configs of a new stored queue.
-    pub fn configs(&self) -> BTreeMap<String, String> {
+    /// Returns the configs of a new stored queue, as far as the level has them.
+    pub fn configs(&self, level: FeatureLevel) -> BTreeMap<String, String> {
         let defaults = [
             (config::RETENTION_HOLD, "true"),
             (config::DELIVERY_LIMIT, "-1"),
@@ -155,7 +161,38 @@ impl QueueDeclaration {
                 .configs()
                 .map(|(name, value)| (name.to_owned(), value)),
         );
+        if config::SETTINGS
+            .get(config::QUEUE_TYPE)
+            .is_some_and(|setting| setting.level <= level.0)
+        {
+            configs.extend(
+                self.uncompared_configs()
+                    .map(|(name, value)| (name.to_owned(), value)),
+            );
+        }
         configs
+    }
+
+    fn uncompared_configs(&self) -> impl Iterator<Item = (&'static str, String)> {
+        let [kind, strategy, timeout] = UNCOMPARED.map(|name| self.arguments.get(name));
+        let mut all = Vec::new();
+        if kind.and_then(Value::as_str) == Some("quorum") {
+            // No user has chosen the default limit, so it must not drop a message.
+            let has_default = !self.arguments.contains_key("x-delivery-limit");
+            all.push((config::QUEUE_TYPE, "quorum".to_owned()));
+            all.push((config::KEEP_AT_LIMIT, has_default.to_string()));
+            all.extend(has_default.then(|| (config::DELIVERY_LIMIT, QUORUM_DELIVERIES.to_string())));
+        }
+        // As in RabbitMQ: with drop-head, no length would limit the letters that wait.
+        if let Some(strategy) = strategy.and_then(Value::as_str)
+            && self.options.overflow == Overflow::RejectPublish
+        {
+            all.push((config::DEAD_LETTER_STRATEGY, strategy.to_owned()));
+        }
+        if let Some(Value::Integer(ms @ 1..=MAX_TIME_MS)) = timeout {
+            all.push((config::CONSUMER_TIMEOUT_MS, ms.to_string()));
+        }
+        all.into_iter()
     }
 
     fn subject(&self) -> String {
@@ -195,6 +232,8 @@ impl QueueOptions {
                     .ok_or("set x-dead-letter-exchange too")?;
                 target.key = Some(short_text(value)?.to_owned());
             }
+            ("x-consumer-timeout", Value::Integer(_)) => {}
+            ("x-queue-type" | "x-dead-letter-strategy", _) => check_hint(argument, value)?,
             _ => return check_hint(argument, value).map(|()| false),
         }
         Ok(true)
@@ -231,7 +270,7 @@ impl QueueOptions {
     }
 }
 
-/// Checks an argument without effect. Like RabbitMQ, it passes those that it does not know.
+/// Checks an argument that sets no option. Like RabbitMQ, it passes those that it does not know.
 fn check_hint(argument: &str, value: &Value) -> Result<(), String> {
     let allowed: &[&str] = match argument {
         "x-max-length-bytes" => return Err("use x-max-length: a queue's bytes cannot be limited".into()),
@@ -290,7 +329,7 @@ mod tests {
             ("x-dead-letter-routing-key", Value::Text(vec![b','; 255])),
         ])
         .unwrap();
-        let settings = QueueSettings::validated(&declaration.configs()).unwrap();
+        let settings = QueueSettings::validated(&declaration.configs(FeatureLevel::NEWEST)).unwrap();
         assert_eq!(
             (settings.time_to_live, settings.delivery_limit),
             (Some(INSTANT_TTL), Some(1000))
@@ -303,7 +342,10 @@ mod tests {
             settings.dead_letter_exchange.as_deref(),
             declaration.options.dead_letter_exchange.as_ref()
         );
-        assert!(!settings.drops_dead && QueueSettings::trusted(&declare(&[]).unwrap().configs()).drops_dead);
+        assert!(
+            !settings.drops_dead
+                && QueueSettings::trusted(&declare(&[]).unwrap().configs(FeatureLevel::NEWEST)).drops_dead
+        );
     }
 
     #[test]
@@ -328,6 +370,33 @@ mod tests {
     }
 
     #[test]
+    fn quorum_queue_gets_its_defaults_from_level_6_on() {
+        let settings = |level, more: &[(&str, Value)]| {
+            let own = [
+                ("x-queue-type", "quorum".into()),
+                ("x-dead-letter-strategy", "at-least-once".into()),
+            ];
+            let configs = declare(&[&own, more].concat())
+                .unwrap()
+                .configs(FeatureLevel(level));
+            let all = QueueSettings::validated(&configs).unwrap();
+            (
+                all.ranking.is_quorum,
+                all.delivery_limit,
+                all.keeps_at_limit,
+                all.awaits_route,
+            )
+        };
+        assert_eq!(settings(5, &[]), (false, None, false, false));
+        assert_eq!(settings(6, &[]), (true, Some(21), true, false));
+        let chosen = [
+            ("x-delivery-limit", Value::Integer(-1)),
+            ("x-overflow", "reject-publish".into()),
+        ];
+        assert_eq!(settings(6, &chosen), (true, None, false, true));
+    }
+
+    #[test]
     fn only_arguments_with_an_effect_are_compared() {
         let hinted = declare(&[("x-queue-type", "quorum".into()), ("team", Value::Void)]).unwrap();
         let limited = declare(&[("x-max-length", Value::Integer(5))]).unwrap();
@@ -339,7 +408,10 @@ mod tests {
              received none but current is '5'"
         );
         assert_eq!(hinted.check_met_by(&BTreeMap::new()), Ok(()));
-        assert_eq!(limited.check_met_by(&limited.configs()), Ok(()));
+        assert_eq!(
+            limited.check_met_by(&limited.configs(FeatureLevel::NEWEST)),
+            Ok(())
+        );
         assert!(limited.check_met_by(&BTreeMap::new()).is_err());
     }
 }

@@ -1,6 +1,7 @@
 //! Workers' verdicts on their records, and the end of their sessions.
 
 use std::collections::BTreeSet;
+use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use crate::command::{Acknowledgement, Outcome};
 use crate::ids::{SessionId, Span};
 use crate::index::Rules;
 use crate::limits::{MAX_ACKNOWLEDGED_RECORDS, MAX_HELD_RECEIPTS, UNREADABLE_PAUSE};
-use crate::record::{DeadCause, State, Visibility};
+use crate::record::{Comeback, DeadCause, State, Visibility};
 use crate::refusals::{self, stale};
 
 impl Builder<'_> {
@@ -113,17 +114,20 @@ impl Builder<'_> {
             Outcome::Accept => return self.finish(partition, span, &state, Exit::Accept),
             Outcome::Missing => return self.finish(partition, span, &state, self.missing(partition)),
             Outcome::Release { delay, reason } => {
-                self.totals.flow.released += state.holder.map_or(0, |_| span.count());
-                give_back(&mut state, reason.as_ref());
-                if settings
-                    .delivery_limit
-                    .is_some_and(|limit| state.deliveries >= limit)
-                {
-                    self.mark_dead(span, &mut state, DeadCause::DeliveryLimit);
-                } else {
-                    let delay = delay.unwrap_or_else(|| Rules::of(settings).backoff(state.deliveries));
-                    state.visible = Visibility::after(delay, now);
-                }
+                self.release(
+                    settings,
+                    span,
+                    &mut state,
+                    (*delay, reason.as_ref()),
+                    Offset::ZERO,
+                );
+            }
+            Outcome::Requeue => {
+                let bounds = self.partition(partition).and_then(|own| own.bounds);
+                let behind = bounds
+                    .filter(|_| settings.delivery_limit.is_none())
+                    .map_or(Offset::ZERO, |own| own.end);
+                self.release(settings, span, &mut state, (Some(Duration::ZERO), None), behind);
             }
             Outcome::Reject { reason } => {
                 self.totals.rejected += span.count();
@@ -149,6 +153,30 @@ impl Builder<'_> {
             }
         }
         self.list(partition).set(span, Some(state));
+    }
+
+    fn release(
+        &mut self,
+        settings: &QueueSettings,
+        span: Span,
+        state: &mut State,
+        (delay, reason): (Option<Duration>, Option<&Arc<str>>),
+        behind: Offset,
+    ) {
+        self.totals.flow.released += state.holder.map_or(0, |_| span.count());
+        give_back(state, reason);
+        if settings
+            .delivery_limit
+            .is_some_and(|limit| state.deliveries >= limit)
+        {
+            return self.mark_dead(span, state, DeadCause::DeliveryLimit);
+        }
+        let delay = delay.unwrap_or_else(|| Rules::of(settings).backoff(state.deliveries));
+        state.visible = Visibility::after(delay, self.context.at.now);
+        let number = NonZeroU64::new(self.context.queue.totals.flow.released + self.totals.flow.released);
+        state.comeback = number
+            .filter(|_| settings.ranking.is_quorum)
+            .map(|number| Comeback { behind, number });
     }
 
     /// Ends a session, and returns the number of records that moved to the new one.
@@ -247,13 +275,13 @@ fn is_to_change(one: &Acknowledgement, span: Span, state: &State) -> Result<bool
             None,
         ) if !delay.is_zero() => Ok(true),
         (
-            Outcome::Release { .. },
+            Outcome::Release { .. } | Outcome::Requeue,
             None,
             None | Some(DeadCause::DeliveryLimit | DeadCause::Expired | DeadCause::Overflow),
         )
         | (Outcome::Reject { .. }, None, Some(DeadCause::Rejected)) => Ok(false),
         (_, None, _) => Err(stale(span.first, "was already released or rejected")),
-        (Outcome::Release { .. } | Outcome::Renew { .. }, Some(_), Some(_)) => {
+        (Outcome::Release { .. } | Outcome::Requeue | Outcome::Renew { .. }, Some(_), Some(_)) => {
             Err(stale(span.first, "became a dead letter when its lock expired"))
         }
         _ => Ok(true),

@@ -1,6 +1,8 @@
 //! Chooses the records of a hand-out: by priority, then by their tenants' shares, then by age
 //! (Q13). A list's line has only the records that no other of their key holds back.
 
+mod quorum;
+
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, btree_set};
 use std::iter::Peekable;
@@ -16,7 +18,7 @@ use crate::line::{Attempt, Lane};
 use crate::list::List;
 use crate::partition::Partition;
 use crate::queue::Queue;
-use crate::record::State;
+use crate::record::{Comeback, State};
 use crate::tenants::Rank;
 
 /// Chosen records, and their state before the hand-out.
@@ -24,6 +26,8 @@ pub(super) struct Choice<'a> {
     pub(super) partition: TopicIdPartition,
     pub(super) span: Span,
     pub(super) state: &'a State,
+    /// See [`crate::command::AcquiredRange::rank`].
+    pub(super) rank: u32,
 }
 
 /// The records that one partition can still give in this decision.
@@ -39,6 +43,7 @@ struct Pool<'a> {
     /// Offsets below these are taken, or left to the next decision.
     next: BTreeMap<Lane, Offset>,
     next_last_chance: BTreeMap<Lane, Offset>,
+    next_comeback: Option<(Comeback, Offset)>,
 }
 
 /// The part of an entry in the line that a request may get.
@@ -110,6 +115,7 @@ impl<'a> Pool<'a> {
             partition,
             span,
             state,
+            rank: 0,
         });
         let mut left = most - span.count();
         let later = key.zip(together).into_iter().flat_map(|(key, wanted)| {
@@ -131,6 +137,7 @@ impl<'a> Pool<'a> {
                 partition,
                 span,
                 state,
+                rank: 0,
             });
         }
         self.locks -= most - left;
@@ -164,6 +171,8 @@ pub(super) struct Stock<'a> {
     pub(super) served: Vec<u64>,
     /// The partition that was last taken from.
     pub(super) turn: Option<TopicIdPartition>,
+    /// Set in a quorum queue: the number of urgent records since the last normal one.
+    pub(super) streak: Option<u64>,
 }
 
 impl<'a> Stock<'a> {
@@ -190,9 +199,14 @@ impl<'a> Stock<'a> {
                 list,
                 locks: u64::from(settings.max_locks).saturating_sub(index.counts.acquired),
                 attempts,
-                entries: attempts.iter().map(|attempt| index.line.of(*attempt).len()).sum(),
+                entries: attempts
+                    .iter()
+                    .map(|attempt| index.line.of(*attempt).len())
+                    .sum::<usize>()
+                    + index.line.comebacks.len(),
                 next: BTreeMap::new(),
                 next_last_chance: BTreeMap::new(),
+                next_comeback: None,
             })
         };
         // Without fair shares, all records belong to one tenant.
@@ -211,6 +225,7 @@ impl<'a> Stock<'a> {
             clock: queue.tenants.clock(),
             served: Vec::new(),
             turn: None,
+            streak: settings.ranking.is_quorum.then_some(queue.streak),
         }
     }
 
@@ -256,12 +271,16 @@ impl<'a> Stock<'a> {
             partition,
             span,
             state,
+            rank: 0,
         })
     }
 
     /// Takes the best records for a request. Among equals it uses as few partitions as possible,
     /// and their turns then come last.
     pub(super) fn take(&mut self, acquire: &Acquire, mut left: u64) -> Vec<Choice<'a>> {
+        if self.streak.is_some() {
+            return by_partition(self.take_in_quorum_order(|id| wanted(acquire, id), left));
+        }
         let (mut chosen, mut passed, mut current) = (Vec::new(), Vec::new(), None);
         while left > 0
             && acquire.is_amqp()
@@ -351,7 +370,9 @@ fn by_partition(mut chosen: Vec<Choice<'_>>) -> Vec<Choice<'_>> {
     let order: BTreeMap<_, usize> = partitions.filter(|id| seen.insert(*id)).zip(0..).collect();
     chosen.sort_by_key(|choice| (order[&choice.partition], choice.span));
     chosen.dedup_by(|next, before| {
-        let joins = std::ptr::eq(next.state, before.state) && before.span.last.next() == next.span.first;
+        let joins = std::ptr::eq(next.state, before.state)
+            && before.span.last.next() == next.span.first
+            && before.rank == next.rank;
         if joins {
             before.span.last = next.span.last;
         }

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use tidelog_types::{ErrorCode, Offset, Refusal, TopicIdPartition};
 
-use super::decision::{Builder, Exit, PartitionNote};
+use super::choose::Stock;
+use super::decision::{Builder, Exit, Note, PartitionNote};
 use crate::command::{CopyResult, DeadAction, DeadLetter, DeadLetters, Effect};
 use crate::drops::DropReason;
 use crate::ids::Span;
@@ -19,10 +20,12 @@ const COPIES_PER_JOB: usize = 200;
 const RETRY: Duration = Duration::from_secs(1);
 /// Pause before a record that the dead-letter topic refused is tried again.
 const REFUSED_RETRY: Duration = Duration::from_mins(1);
+/// The shortest pause before deferred records are tried again. It grows with their wait.
+const DEFERRED_RETRY: Duration = Duration::from_millis(250);
 /// Number of refused records at which a partition's copying pauses altogether.
 const MAX_REFUSED: usize = 2000;
 
-impl Builder<'_> {
+impl<'a> Builder<'a> {
     /// Marks records dead that have used up their deliveries or their time.
     pub(super) fn expire(&mut self, id: TopicIdPartition) {
         let Some(partition) = self.partition(id) else {
@@ -48,21 +51,16 @@ impl Builder<'_> {
             self.totals.flow.dead += span.count();
         }
         state.visible = Visibility::of_death(self.context.at.now);
+        state.comeback = None;
     }
 
     /// Marks the next records dead, as far as they exceed the queue's length (W14).
     pub(super) fn shorten(&mut self, id: TopicIdPartition) {
-        let (Some(partition), Some((_, mut left))) = (self.partition(id), self.context.queue.surplus())
-        else {
+        let Some((_, mut left)) = self.context.queue.surplus() else {
             return;
         };
         let room = self.context.queue.room();
-        let head = partition
-            .list
-            .index()
-            .line
-            .head(room as usize + STEP_ENTRIES.min(left as usize));
-        let head = head.iter().map(|last| partition.list.get(*last));
+        let head = self.head(id, room + left.min(STEP_ENTRIES as u64)).into_iter();
         let records: u64 = head.clone().map(|(span, _)| span.count()).sum();
         // The first records are on their way to consumers. The step must still get rid of some.
         let mut spared = room.min(records.saturating_sub(left.min(STEP_ENTRIES as u64)));
@@ -82,6 +80,25 @@ impl Builder<'_> {
         }
     }
 
+    /// Returns at least so many of the records that would go next, or all.
+    fn head(&mut self, id: TopicIdPartition, records: u64) -> Vec<(Span, &'a State)> {
+        let (queue, limits) = (self.context.queue, self.context.at.limits);
+        if let Some(settings) = self.settings().filter(|settings| settings.ranking.is_quorum) {
+            let mut stock = Stock::new(queue, settings, limits);
+            if let head @ [_, ..] = &stock.head(id, records)[..] {
+                self.note(Note::Turn(id, stock.streak.unwrap_or(0)));
+                return head.iter().map(|choice| (choice.span, choice.state)).collect();
+            }
+        }
+        let list = &queue.partitions[&id].list;
+        list.index()
+            .line
+            .head(records as usize)
+            .into_iter()
+            .map(|last| list.get(last))
+            .collect()
+    }
+
     /// Drops the oldest dead records of a full list (W7).
     pub(super) fn make_room(&mut self, id: TopicIdPartition) {
         let step = (self.context.at.limits.list_entries / 100).clamp(1, STEP_ENTRIES);
@@ -95,7 +112,7 @@ impl Builder<'_> {
         let list = &self.context.queue.partitions[&id].list;
         for (span, state) in list
             .index()
-            .dead
+            .to_drop
             .iter()
             .take(STEP_ENTRIES)
             .map(|last| list.get(*last))
@@ -238,13 +255,20 @@ impl Builder<'_> {
                 CopyResult::Forwarded => self.finish(id, span, &state, Exit::Exchange),
                 CopyResult::Dropped(reason) => self.finish(id, span, &state, Exit::Drop(reason)),
                 CopyResult::Missing => self.finish(id, span, &state, self.missing(id)),
-                CopyResult::Refused => refused.push(offset),
+                CopyResult::Refused | CopyResult::Deferred => refused.push(offset),
             }
         }
         let now = self.context.at.now.monotonic;
+        let has = |result| copies.iter().any(|(_, own)| *own == result);
+        let since = partition.deferred_since.filter(|_| !has(CopyResult::Forwarded));
+        let since = has(CopyResult::Deferred).then(|| since.unwrap_or(now));
+        let retry = since.map_or(REFUSED_RETRY, |since| {
+            (now.saturating_sub(since) / 8).clamp(DEFERRED_RETRY, REFUSED_RETRY)
+        });
+        self.note_partition(id, PartitionNote::DeferredSince(since));
         let refused_count = partition.refused_copies.0.len() + refused.len();
         let pause = match error {
-            _ if refused_count >= MAX_REFUSED => REFUSED_RETRY,
+            _ if refused_count >= MAX_REFUSED => retry,
             Some(_) if refused.is_empty() => RETRY,
             _ => Duration::ZERO,
         };
@@ -255,6 +279,6 @@ impl Builder<'_> {
             error: error.map(|error| error.message.as_str().into()).or(old_error),
         };
         self.note_partition(id, PartitionNote::Copy(ended));
-        self.note_partition(id, PartitionNote::RefusedCopies(refused, now + REFUSED_RETRY));
+        self.note_partition(id, PartitionNote::RefusedCopies(refused, now + retry));
     }
 }

@@ -45,7 +45,8 @@ pub(crate) enum Note {
     Keep(SessionId, u64),
     Name(SessionId, Arc<str>),
     Resumed(SessionId),
-    Turn(TopicIdPartition),
+    /// The queue's new `turn` and `streak`.
+    Turn(TopicIdPartition, u64),
     /// These tenants got records, in this order.
     Served(Vec<u64>),
     NothingToGrant,
@@ -64,6 +65,7 @@ pub(crate) enum PartitionNote {
     Audit(Audit),
     /// These dead records are not copied again until this time.
     RefusedCopies(Vec<Offset>, Duration),
+    DeferredSince(Option<Duration>),
     UnreadUntil(Duration),
     Promise(Offset, Duration),
     CountedEnd(Offset),
@@ -86,11 +88,12 @@ impl PartitionNote {
             Self::Audit(audit) => partition.audit = audit,
             Self::RefusedCopies(offsets, until) => {
                 let (refused, retry_at) = &mut partition.refused_copies;
-                if refused.is_empty() {
+                if refused.is_empty() || (!offsets.is_empty() && until < *retry_at) {
                     *retry_at = until;
                 }
                 refused.extend(offsets);
             }
+            Self::DeferredSince(since) => partition.deferred_since = since,
             Self::UnreadUntil(until) => partition.unread_until = Some(until),
             Self::Promise(end, until) => partition.promised = Some((end, until)),
             Self::CountedEnd(end) => partition.arrivals.counted_end = Some(end),

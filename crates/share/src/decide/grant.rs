@@ -80,6 +80,7 @@ impl Builder<'_> {
                     span,
                     delivery: state.deliveries,
                     first_delivery_ms: state.first_delivery_ms,
+                    rank: 0,
                     scan_epoch: partition.scan_epoch(),
                 });
             }
@@ -202,7 +203,7 @@ impl Builder<'_> {
             self.note(Note::Keep(session, records));
         }
         if let Some(partition) = stock.turn {
-            self.note(Note::Turn(partition));
+            self.note(Note::Turn(partition, stock.streak.unwrap_or(0)));
         }
         if settings.ranking.tenant.is_some() {
             self.note(Note::Served(stock.served));
@@ -240,6 +241,7 @@ impl Builder<'_> {
                 partition,
                 span,
                 state,
+                rank,
             },
             now,
         ) = (choice, self.context.at.now);
@@ -263,6 +265,7 @@ impl Builder<'_> {
             span,
             delivery,
             first_delivery_ms,
+            rank,
             scan_epoch: self.context.queue.partitions[&partition].scan_epoch(),
         }
     }

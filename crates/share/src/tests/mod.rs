@@ -7,6 +7,7 @@ mod following;
 mod invariants;
 mod lifecycle;
 mod operators;
+mod quorum;
 mod random;
 mod ranking;
 mod rates;

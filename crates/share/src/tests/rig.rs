@@ -13,7 +13,7 @@ use tidelog_types::{
     Refusal, TopicId, TopicIdPartition, queue_partition,
 };
 
-use crate::command::{Acknowledgement, Acquire, Credit, DeadLetters, Handout, Outcome};
+use crate::command::{Acknowledgement, Acquire, CopyResult, Credit, DeadLetters, Handout, Outcome};
 use crate::digest::Digest;
 use crate::labels::hash;
 use crate::report::{Counts, Phase, QueueReport};
@@ -356,6 +356,24 @@ impl Rig {
     /// Returns true if the acknowledgement succeeded.
     pub(super) fn ack(&mut self, from: &Receipts, offset: u64, outcome: Outcome) -> bool {
         self.call(from.ack(offset, outcome)) == Reply::Acknowledged(Vec::new())
+    }
+
+    /// Ends the running copy job with one result for all its records. Returns false if none runs.
+    pub(super) fn copy(&mut self, result: CopyResult) -> bool {
+        let Some(DeadLetters {
+            place, job, letters, ..
+        }) = self.copies.take()
+        else {
+            return false;
+        };
+        let copies = letters.iter().map(|letter| (letter.offset, result)).collect();
+        self.submit(Command::DeadLettersWritten {
+            place,
+            job,
+            copies,
+            error: None,
+        });
+        true
     }
 
     pub(super) fn report(&mut self) -> QueueReport {

@@ -60,7 +60,7 @@ pub(crate) fn draw_queue(name: GroupId, id: u64, random: &mut Random) -> CreateQ
         queue_id: QueueId::from_slice(&id).expect("sixteen bytes"),
         name,
         topics: Vec::new(),
-        configs: declaration.configs(),
+        configs: declaration.configs(tidelog_cluster::FeatureLevel::NEWEST),
         follows_members: false,
         extras: NewExtras {
             topic: Some(Box::new(topic)),

@@ -46,6 +46,23 @@ settings! {
         level: 5, kind: Kind::Flag, default: "false",
         meaning: "If true, a queue without a dead-letter topic or exchange drops its dead records.",
     }
+    KEEP_AT_LIMIT = "errors.deadletterqueue.keep.at.limit" {
+        level: 6, kind: Kind::Flag, default: "false",
+        meaning: "If true, a queue that drops its dead records keeps those that reached its delivery limit.",
+    }
+    DEAD_LETTER_STRATEGY = "errors.deadletterqueue.strategy" {
+        level: 6, kind: Kind::OneOf(&["at-most-once", "at-least-once"]), default: "at-most-once",
+        meaning: "With at-least-once, a dead record waits while its exchange has no queue for it, or a \
+                  full one.",
+    }
+    QUEUE_TYPE = "share.queue.type" {
+        level: 6, kind: Kind::OneOf(&["classic", "quorum"]), default: "classic",
+        meaning: "With quorum, priorities and released records have the order of RabbitMQ's quorum queues.",
+    }
+    CONSUMER_TIMEOUT_MS = "share.consumer.timeout.ms" {
+        level: 6, kind: Kind::TimeOrNone(MAX_TIME_TO_LIVE), default: "",
+        meaning: "Time for which an AMQP client may hold a message before its channel is closed.",
+    }
     MAX_LENGTH = "share.max.length" {
         level: 5, kind: Kind::Limit(0, i64::MAX), default: "-1",
         meaning: "Available records beyond which share.overflow applies. -1 means no limit.",

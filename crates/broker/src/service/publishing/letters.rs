@@ -225,7 +225,9 @@ impl Letters {
         }
         for (offset, reason, completion) in pending {
             let (verdict, lacking) = completion.report().await;
-            self.debts.lock().note((place, offset), lacking);
+            if queue.settings.awaits_route || verdict != Verdict::Full {
+                self.debts.lock().note((place, offset), lacking);
+            }
             let outcome = match verdict {
                 Verdict::Taken => Ok(CopyResult::Forwarded),
                 Verdict::NoQueue => Ok(CopyResult::Dropped(reason)),

@@ -33,7 +33,7 @@ pub(super) enum Destination {
     Memory,
 }
 
-/// A message's verdict, and the destinations of its failed copies.
+/// A message's verdict, and the destinations of its failed or refused copies.
 type Report = (Verdict, Vec<Destination>);
 
 pub(super) struct Message {
@@ -74,7 +74,7 @@ impl Message {
     pub(super) fn settle(&self, context: &Context, destination: Destination, copy: &Verdict) {
         context.count_copy(copy);
         let mut progress = self.progress.lock();
-        if matches!(copy, Verdict::Failed(_)) {
+        if matches!(copy, Verdict::Failed(_) | Verdict::Full) {
             progress.failures.push(destination);
         }
         if let Some(verdict) = progress.copies.settle(copy)

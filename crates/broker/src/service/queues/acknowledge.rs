@@ -190,7 +190,7 @@ impl QueueService {
                 }
             }
             Outcome::Renew { lock } => check_lock(*lock)?,
-            Outcome::Accept | Outcome::Unused | Outcome::Unread | Outcome::Missing => {}
+            Outcome::Accept | Outcome::Requeue | Outcome::Unused | Outcome::Unread | Outcome::Missing => {}
         }
         Ok(one)
     }

@@ -38,7 +38,12 @@ impl QueueService {
         let readable = self.scan_to_end(queue).await?;
         let report = self.report(queue, PATIENCE).await?;
         let counts = sum_of(&report, &readable);
-        Ok((max_length + report.room).saturating_sub(counts.available))
+        let letters = if queue.settings.awaits_route {
+            counts.dead
+        } else {
+            0
+        };
+        Ok((max_length + report.room).saturating_sub(counts.available + letters))
     }
 
     /// Also gives dead records a moment to reach their exchange. A client that misses a message

@@ -114,7 +114,7 @@ impl QueueService {
             name: declaration.vhost.queue(&declaration.name),
             id: None,
             topics: Vec::new(),
-            configs: declaration.configs(),
+            configs: declaration.configs(self.image().feature_level),
             creates_dead_letters: false,
             notes: BTreeMap::new(),
         };

@@ -270,13 +270,17 @@ impl Worker {
         self.session.await_returns().await;
         let queue = Arc::clone(self.current(&self.service.image())?);
         let max_priority = u64::from(queue.settings.ranking.max_priority);
-        if !self.has_caught_up && (max_priority > 0 || queue.settings.max_length.is_some()) {
+        if !self.has_caught_up
+            && (max_priority > 0 || queue.settings.is_quorum || queue.settings.max_length.is_some())
+        {
             self.authorize(None)?;
             self.service.scan_to_end(&queue).await?;
         }
         self.has_caught_up = true;
         let mut delivery = self.next(demand).await?;
-        if max_priority > 0 {
+        if queue.settings.ranking.is_quorum {
+            delivery.messages.sort_by_key(|message| message.rank);
+        } else if max_priority > 0 {
             delivery.messages.sort_by_cached_key(|message| {
                 let priority = message
                     .record

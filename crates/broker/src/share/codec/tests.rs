@@ -7,6 +7,7 @@ const FIXTURE: &str = include_str!("level-4.txt");
 
 fn records() -> Vec<Record> {
     let state = State {
+        comeback: None,
         visible: Visibility {
             at_ms: 1_800_000_030_000,
             wait_ms: 30_000,

@@ -83,6 +83,7 @@ fn handout_to(handout: Handout) -> peer::ShareHandout {
         range: Some(range_to((one.partition, one.span))),
         delivery: one.delivery,
         first_delivery_ms: one.first_delivery_ms,
+        rank: one.rank,
         scan_epoch: one.scan_epoch.map(|epoch| epoch.0),
     };
     let (hindered, hindrance) = handout.hindrance.unzip();
@@ -104,6 +105,7 @@ fn handout_from(handout: peer::ShareHandout) -> Option<Handout> {
             span,
             delivery,
             first_delivery_ms: one.first_delivery_ms,
+            rank: one.rank,
             scan_epoch: one.scan_epoch.map(LeaderEpoch),
         })
     };

@@ -1,6 +1,7 @@
 //! Converts the requests to a coordinator.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use tidelog_proto::internal::v1::share_decide::Request as Wire;
 use tidelog_proto::internal::v1::{self as peer, ShareOutcome, ShareRange, ShareRanges};
@@ -186,9 +187,11 @@ fn acquire_from(acquire: peer::ShareAcquire) -> Option<Acquire> {
 }
 
 fn acknowledgement_to(one: Acknowledgement) -> peer::ShareAcknowledgement {
+    let is_requeue = one.outcome == Outcome::Requeue;
     let (outcome, time, reason) = match one.outcome {
         Outcome::Accept => (ShareOutcome::Accept, None, None),
         Outcome::Release { delay, reason } => (ShareOutcome::Release, delay, reason),
+        Outcome::Requeue => (ShareOutcome::Release, Some(Duration::ZERO), None),
         Outcome::Reject { reason } => (ShareOutcome::Reject, None, reason),
         Outcome::Renew { lock } => (ShareOutcome::Renew, lock, None),
         Outcome::Unused => (ShareOutcome::Unused, None, None),
@@ -200,6 +203,7 @@ fn acknowledgement_to(one: Acknowledgement) -> peer::ShareAcknowledgement {
         grant: one.grant.0,
         epoch: one.epoch.0,
         outcome: outcome.into(),
+        is_requeue,
         duration_ms: time.map(ms),
         reason: reason.as_deref().map(Into::into),
     }
@@ -217,6 +221,7 @@ fn acknowledgement_from(one: peer::ShareAcknowledgement) -> Option<Acknowledgeme
         outcome: match kind {
             ShareOutcome::Unspecified => return None,
             ShareOutcome::Accept => Outcome::Accept,
+            ShareOutcome::Release if one.is_requeue => Outcome::Requeue,
             ShareOutcome::Release => Outcome::Release { delay: time, reason },
             ShareOutcome::Reject => Outcome::Reject { reason },
             ShareOutcome::Renew => Outcome::Renew { lock: time },

@@ -135,6 +135,7 @@ fn calls_round_trip() {
             ranking: Precedence {
                 orders_by_key: true,
                 max_priority: 255,
+                is_quorum: true,
                 tenant: Some(Tenant::Header("shop".into())),
             },
             is_lazy: true,
@@ -248,6 +249,7 @@ fn replies() -> Vec<Reply> {
             epoch: LeaderEpoch(1),
             lock: SECOND,
             ranges: vec![AcquiredRange {
+                rank: 3,
                 first_delivery_ms: 9,
                 scan_epoch: Some(LeaderEpoch(0)),
                 partition: partition(),

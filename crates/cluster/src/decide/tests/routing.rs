@@ -47,7 +47,7 @@ fn declaration(number: u32, auto_delete: bool, pairs: &[(&str, Value)]) -> Creat
         queue_id: QueueId::from_slice(&uuid(number)).unwrap(),
         name: vhost.queue(&name),
         topics: Vec::new(),
-        configs: declaration.configs(),
+        configs: declaration.configs(crate::FeatureLevel::NEWEST),
         follows_members: false,
         extras: NewExtras {
             topic: Some(Box::new(CreateTopic {

@@ -5,6 +5,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
+use tidelog_cluster::FeatureLevel;
 
 use super::expression::Matcher;
 use super::file::{Definitions, Entity, Policy, Table};
@@ -12,15 +13,19 @@ use super::plan::{Plan, Step, Subject, Work};
 use super::topology::declaration;
 
 /// The keys for which the lowest value of all holds.
-const LIMITS: [&str; 3] = ["message-ttl", "max-length", "delivery-limit"];
+const LIMITS: [&str; 4] = ["consumer-timeout", "message-ttl", "max-length", "delivery-limit"];
 /// The keys for which a queue's own argument holds.
-const CHOICES: [&str; 3] = ["dead-letter-exchange", "dead-letter-routing-key", "overflow"];
+const CHOICES: [&str; 4] = [
+    "dead-letter-strategy",
+    "dead-letter-exchange",
+    "dead-letter-routing-key",
+    "overflow",
+];
 /// The starts of the keys for replication and storage, which Tidelog always provides.
-const HINTS: [&str; 6] = [
+const HINTS: [&str; 5] = [
     "ha-",
     "queue-",
     "max-in-memory-",
-    "dead-letter-strategy",
     "target-group-size",
     "initial-cluster-size",
 ];
@@ -98,12 +103,13 @@ fn may_apply((policy, matcher): &Candidate<'_>, queue: &Entity) -> bool {
 
 /// Returns the configs in which a queue under these policies differs from its declaration.
 fn configs(queue: &Entity, policies: &[&Policy]) -> Result<BTreeMap<String, String>, String> {
-    let Ok(declared) = declaration(queue, &queue.arguments).map(|valid| valid.configs()) else {
+    let Ok(declared) = declaration(queue, &queue.arguments).map(|valid| valid.configs(FeatureLevel::NEWEST))
+    else {
         return Ok(BTreeMap::new());
     };
     let governed = declaration(queue, &merged(queue, policies))
         .map_err(|refusal| format!("its policy cannot be applied: {}", refusal.message))?;
-    let mut all = governed.configs();
+    let mut all = governed.configs(FeatureLevel::NEWEST);
     all.retain(|name, value| declared.get(name) != Some(&*value));
     Ok(all)
 }
@@ -113,9 +119,10 @@ fn merged(queue: &Entity, policies: &[&Policy]) -> Table {
     let size = |value: &Value| value.as_u64().unwrap_or(u64::MAX);
     let mut arguments = queue.arguments.clone();
     for (key, value) in policies.iter().flat_map(|policy| &policy.definition) {
-        let is_limit =
-            LIMITS.contains(&key.as_str()) && (key != "delivery-limit" || queue.queue_type() == "quorum");
-        if is_limit || CHOICES.contains(&key.as_str()) {
+        let is_limit = LIMITS.contains(&key.as_str());
+        let fits = queue.queue_type() == "quorum"
+            || !matches!(key.as_str(), "delivery-limit" | "dead-letter-strategy");
+        if fits && (is_limit || CHOICES.contains(&key.as_str())) {
             let known = arguments
                 .entry(format!("x-{key}"))
                 .or_insert_with(|| value.clone());

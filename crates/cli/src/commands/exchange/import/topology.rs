@@ -98,7 +98,13 @@ fn queue(subject: Subject, one: &Entity, cluster: &Inventory) -> Result<Step, Re
     let mut wanted = QueueDeclaration::new(&one.name);
     wanted.durable = valid.durable;
     wanted.auto_delete = valid.auto_delete;
-    wanted.arguments = arguments_from_json(&one.arguments);
+    // The file may have the type only beside the arguments.
+    let mut arguments = one.arguments.clone();
+    arguments.remove("x-queue-type");
+    if one.queue_type() == "quorum" {
+        arguments.insert("x-queue-type".to_owned(), "quorum".into());
+    }
+    wanted.arguments = arguments_from_json(&arguments);
     wanted
         .arguments
         .retain(|name, _| valid.arguments.contains_key(name));
