@@ -56,6 +56,12 @@ pub(crate) struct Client {
     pub(crate) tenure: Tenure,
 }
 
+impl Client {
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.stop.is_cancelled() || self.shared.drain.is_cancelled()
+    }
+}
+
 impl Deref for Client {
     type Target = Services;
 

@@ -3,6 +3,9 @@
 //! A broker's incarnation takes its consumers and memory queues with it. A last consumer takes an
 //! auto-delete queue. A queue takes its consumers, its bindings and a temporary topic. A last
 //! binding takes an auto-delete exchange, and an exchange takes the bindings from and to it.
+//!
+//! From level 6 on, a queue that may owe dead letters stays with its topic until they are sent. A
+//! durable auto-delete queue outlasts a consumer that did not choose to end.
 
 use std::sync::Arc;
 
@@ -11,8 +14,10 @@ use tidelog_types::{BrokerId, QueueId, UserName};
 
 use crate::change::Change;
 use crate::image::{ClusterImage, MetadataIndex};
+use crate::level::SIXTH;
 use crate::own_topic;
 use crate::purge::purged;
+use crate::queue::{QueueEnd, QueueImage};
 use crate::routing::{Binding, ConsumerId, Destination, Entry, ExchangeName, Key, MemoryQueueId, Stamp};
 
 /// A decision in several steps, each of which sees the changes of the earlier ones.
@@ -58,14 +63,14 @@ impl Draft {
         }
         let (consumers, queues) = self.image.routing.owned_by(broker);
         for id in consumers {
-            self.detach(id);
+            self.detach(id, true);
         }
         for id in queues {
             self.release(id);
         }
     }
 
-    pub(crate) fn detach(&mut self, id: ConsumerId) {
+    pub(crate) fn detach(&mut self, id: ConsumerId, is_forced: bool) {
         let Some(queue) = self.image.routing.consumer(id).map(|consumer| consumer.queue) else {
             return;
         };
@@ -78,8 +83,9 @@ impl Draft {
             .queues
             .get(&queue)
             .and_then(|queue| queue.declaration());
-        if declaration.is_some_and(|declaration| declaration.auto_delete) {
-            self.delete_queue(queue);
+        let spares_durable = is_forced && self.image.feature_level >= SIXTH;
+        if declaration.is_some_and(|own| own.auto_delete && !(own.durable && spares_durable)) {
+            self.delete_queue(queue, None);
         } else {
             self.touch(queue);
         }
@@ -97,14 +103,29 @@ impl Draft {
         self.unbind(self.bindings_to(&Destination::Memory(id)));
     }
 
-    pub(crate) fn delete_queue(&mut self, id: QueueId) {
-        let Some(queue) = self.image.queues.get(&id) else {
-            return;
-        };
+    /// Removes a queue and its temporary topic, whatever it owes.
+    pub(crate) fn remove_queue(&mut self, queue: &QueueImage) {
         let topic = own_topic::temporary(&self.image, queue).map(|topic| topic.id);
-        self.extend(vec![Change::QueueDeleted(id)]);
+        self.extend(vec![Change::QueueDeleted(queue.id)]);
         if let Some(topic) = topic {
             self.extend(purged(&self.image, self.image.index, &[topic]));
+        }
+    }
+
+    /// `topic_deleted_ms` is only noted, for a queue that must stay.
+    pub(crate) fn delete_queue(&mut self, id: QueueId, topic_deleted_ms: Option<i64>) {
+        let Some(mut queue) = self.image.live_queue(id).cloned() else {
+            return;
+        };
+        if may_owe(&self.image, &queue) {
+            let since = self.image.index;
+            Arc::make_mut(&mut queue).extras.ending = Some(QueueEnd {
+                since,
+                topic_deleted_ms,
+            });
+            self.extend(vec![Change::Queue(queue)]);
+        } else {
+            self.remove_queue(&queue);
         }
         let consumers: Vec<_> = self.image.routing.consumers_of(id).collect();
         for consumer in consumers {
@@ -152,4 +173,16 @@ impl Draft {
 /// True if no consumer keeps a queue from expiring, or from its auto-deletion (A7).
 pub(crate) fn is_unused(image: &ClusterImage, queue: QueueId) -> bool {
     image.routing.consumer_count(queue) == 0 || mutant::is_on(Mutant::ExpireWithoutCheck)
+}
+
+/// True if a queue's end must wait, because it may have dead letters and a place to send them.
+pub fn may_owe(image: &ClusterImage, queue: &QueueImage) -> bool {
+    let settings = &queue.settings;
+    let topic = settings
+        .dead_letter_topic
+        .as_ref()
+        .and_then(|name| image.topic_by_name(name));
+    image.feature_level >= SIXTH
+        && (topic.is_some() || settings.dead_letter_exchange.is_some())
+        && queue.topics.iter().any(|own| image.topic(own.id).is_some())
 }

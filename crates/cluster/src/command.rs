@@ -14,7 +14,7 @@ use crate::broker::DiskPace;
 use crate::bucket::commands::BucketCommand;
 use crate::ids::{BrokerIncarnation, FeatureLevel, Listener, MetadataIndex};
 use crate::lineage::LogReport;
-use crate::queue::{MoveTask, QueueOwner};
+use crate::queue::{EndStep, MoveTask, QueueOwner};
 use crate::routing::{AlterRouting, QueueDeclaration};
 use crate::schemas::SchemaEdit;
 use crate::security::Edit;
@@ -108,6 +108,8 @@ pub enum Command {
     AlterRouting(AlterRouting),
     /// Deletes each queue whose last use is still the one at this index ([`crate::expiry`]).
     ExpireQueues(Vec<(QueueId, MetadataIndex)>),
+    /// Takes each step that still applies ([`crate::queue::QueueEnd`]).
+    EndQueues(Vec<(QueueId, EndStep)>),
 }
 
 /// The brokers that shall hold each partition, the preferred leader first. `None` cancels a move.

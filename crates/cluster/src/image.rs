@@ -198,6 +198,11 @@ impl ClusterImage {
         self.queues.get(self.queue_ids.get(name)?)
     }
 
+    /// Returns a queue unless it is deleted, even if it still sends dead letters.
+    pub fn live_queue(&self, id: QueueId) -> Option<&Arc<QueueImage>> {
+        self.queues.get(&id).filter(|queue| !queue.is_ending())
+    }
+
     /// Returns the queues in name order, starting after `after`.
     pub fn queues_by_name<'a>(
         &'a self,

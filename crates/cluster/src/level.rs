@@ -26,6 +26,7 @@ use crate::configs::{
 };
 pub use crate::ids::FeatureLevel;
 use crate::image::ClusterImage;
+use crate::routing;
 use crate::schemas::{SchemaEdit, Switches};
 use crate::security::Edit;
 
@@ -212,6 +213,18 @@ fn required_level(command: &Command) -> Option<(FeatureLevel, String)> {
         }
         Command::CreateTopic(create) if create.name.as_str() == TopicName::TRANSACTION_STATE => {
             return Some((FOURTH, "a transaction".to_owned()));
+        }
+        Command::EndQueues(_) => return Some((SIXTH, "a queue that outlasts its deletion".to_owned())),
+        Command::AlterRouting(alter)
+            if alter
+                .edits
+                .iter()
+                .any(|one| matches!(one.edit, routing::Edit::Evict(_))) =>
+        {
+            return Some((
+                SIXTH,
+                "an auto-delete queue that outlasts its consumer".to_owned(),
+            ));
         }
         Command::AlterRouting(_) | Command::ExpireQueues(_) => return Some((FIFTH, ROUTING.to_owned())),
         Command::CreateQueue(create) if create.extras.declaration.is_some() => {

@@ -105,6 +105,7 @@ pub mod voters;
 pub mod voting;
 
 pub use broker::{BrokerImage, DiskPace};
+pub use cascade::may_owe;
 pub use change::Change;
 pub use command::Command;
 pub use configs::TopicConfigs;

@@ -18,6 +18,7 @@ use crate::command::{
 };
 use crate::ids::{BrokerIncarnation, FeatureLevel};
 use crate::outcome::{CommandOutput, Outcome};
+use crate::queue::EndStep;
 use crate::routing::AlterRouting;
 use crate::schemas::{SchemaEdit, SchemaResult};
 
@@ -116,6 +117,8 @@ proposals! {
     alter_queue(AlterQueue) -> () = AlterQueue, CommandOutput::QueueChanged => ();
     /// Proposes [`Command::DeleteQueue`].
     delete_queue(QueueId) -> () = DeleteQueue, CommandOutput::QueueChanged => ();
+    /// Proposes [`Command::EndQueues`].
+    end_queues(Vec<(QueueId, EndStep)>) -> () = EndQueues, CommandOutput::QueueChanged => ();
     /// Proposes [`Command::MovePartitions`], which returns the partitions that were refused.
     move_partitions(PartitionMoves) -> BTreeMap<TopicIdPartition, Refusal> = MovePartitions,
         CommandOutput::PartitionsMoved { refused } => refused;

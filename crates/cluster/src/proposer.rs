@@ -77,6 +77,7 @@ fn sole_proposer(command: &Command) -> Option<AllowedProposer> {
         | Command::CreateQueue(_)
         | Command::AlterQueue(_)
         | Command::DeleteQueue(_)
+        | Command::EndQueues(_)
         | Command::MovePartitions(_)
         | Command::SetMoveRate(_)
         | Command::RetireBroker(_)

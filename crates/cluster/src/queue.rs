@@ -8,10 +8,12 @@ pub mod filter;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use tidelog_types::{GroupId, QueueId, Refusal, TopicId};
+use tidelog_types::{ErrorCode, GroupId, QueueId, Refusal, TopicId};
 
 pub use self::configs::{Precedence, QueueSettings, QueueStart, Tenant};
-pub use self::extras::{MAX_MOVE_TASKS, MAX_NOTES_BYTES, MoveState, MoveTask, QueueExtras, QueueOwner};
+pub use self::extras::{
+    EndStep, MAX_MOVE_TASKS, MAX_NOTES_BYTES, MoveState, MoveTask, QueueEnd, QueueExtras, QueueOwner,
+};
 pub use self::filter::Filter;
 use crate::routing::QueueDeclaration;
 pub use crate::routing::{DeadLetterExchange, Overflow};
@@ -47,6 +49,22 @@ impl QueueImage {
     pub fn declared_name(&self) -> &str {
         self.declaration()
             .map_or(self.name.as_str(), |declaration| declaration.name.as_str())
+    }
+
+    pub const fn is_ending(&self) -> bool {
+        self.extras.ending.is_some()
+    }
+
+    /// Refuses to use a deleted queue, or its name, while it has dead letters to send.
+    pub fn check_alive(&self, code: ErrorCode) -> Result<(), Refusal> {
+        if !self.is_ending() {
+            return Ok(());
+        }
+        let text = format!(
+            "queue \"{}\" has been deleted, but still has dead letters to send",
+            self.name
+        );
+        Err(Refusal::new(code, text).with_advice("if that lasts, see `tidelog queue describe`"))
     }
 
     /// True if only the oldest consumer is active.

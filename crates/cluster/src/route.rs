@@ -217,7 +217,10 @@ pub fn find_queue(
         return Ok((may_exist && image.routing.claim(id).is_none()).then_some(Destination::Memory(id)));
     }
     let name = vhost.queue(name);
-    let (queue, namesake) = (image.queue_by_name(&name), topic_of(&name));
+    let (queue, namesake) = (
+        image.queue_by_name(&name).filter(|queue| !queue.is_ending()),
+        topic_of(&name),
+    );
     match queue.and_then(|queue| image.topic(queue.topics.first()?.id)) {
         Some(topic) if topic.name != namesake => rights(Need::Topic(topic))?,
         _ => rights(Need::Name(namesake.as_str()))?,

@@ -86,6 +86,9 @@ pub enum Request {
     /// Like `Purge`, but spares acquired and dead records. From [`crate::limits::STEP_ENTRIES`]
     /// records on, there may be more.
     PurgeWaiting(Vec<(TopicIdPartition, Offset)>),
+    /// Makes a deleted queue drop its live records (W18). It has the ends of all logs, in order.
+    /// [`Reply::Queue`] shows what is left.
+    Close(Vec<(TopicIdPartition, Offset)>),
     /// Forgets all about these partitions, and begins again at these offsets. Replies with
     /// [`Reply::Changed`].
     SetStart(Vec<(TopicIdPartition, Offset)>),
@@ -240,6 +243,8 @@ pub enum Task {
     Drop(TopicIdPartition),
     /// Removes entries outside the bounds.
     Clean(TopicIdPartition),
+    /// Drops the live records of a deleted queue (W18).
+    Clear(TopicIdPartition),
     /// Marks records dead that have used up their deliveries or their time.
     Expire(TopicIdPartition),
     /// Removes the oldest dead records of a full list (W7).

@@ -61,6 +61,8 @@
 //! - W17: In a quorum queue, released records go first, in the order of their releases. Without a
 //!   delivery limit, a requeued one goes last. Two urgent records go for each normal one.
 //!   W4 and Q13 do not apply.
+//! - W18: A deleted queue hands out nothing, and stays until its dead records are copied. Among
+//!   those are the ones that had expired, or exceeded its length, before it scanned them.
 //!
 //! # Invariants
 //!

@@ -18,6 +18,7 @@ use crate::record::{Bounds, Change, FinishedEntry, Key, State};
 use crate::report::{Density, Hindrance};
 
 #[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub(crate) struct Partition {
     pub(crate) bounds: Option<Bounds>,
     pub(crate) filters: Filters,
@@ -36,6 +37,8 @@ pub(crate) struct Partition {
     pub(crate) earlier_result_end: Option<Offset>,
     /// True if the last scan reached the log's end.
     pub(crate) is_caught_up: bool,
+    /// True once a deleted queue keeps only its dead records (W18).
+    pub(crate) is_closed: bool,
     pub(crate) copy: Job,
     /// Dead records that the dead-letter topic refused, and the time at which they are tried again.
     pub(crate) refused_copies: (BTreeSet<Offset>, Duration),
@@ -211,7 +214,9 @@ impl Partition {
         let seeks_urgent = settings.ranking.is_quorum
             && index.counts.acquired > 0
             && (self.list.entries().len() as u64) < limits.lookahead_records.min(max_entries as u64 / 2);
-        (is_running_out || needs_newest || seeks_urgent) && self.list.entries().len() < max_entries
+        (is_running_out || needs_newest || seeks_urgent)
+            && !self.is_closed
+            && self.list.entries().len() < max_entries
     }
 
     /// Returns the records whose time to live has ended, unless they are on their way (W16).

@@ -72,6 +72,8 @@ impl Queue {
     pub(crate) fn follow(&mut self, id: QueueId, metadata: &ClusterImage) {
         let image = metadata.queues.get(&id).cloned();
         let is_reconfigured = image != self.image;
+        let ending_of = |image: Option<&QueueImage>| image?.extras.ending;
+        let has_same_ending = ending_of(image.as_deref()) == ending_of(self.image.as_deref());
         let mut sources = BTreeMap::new();
         for own in image.iter().flat_map(|image| &image.topics) {
             let topic = metadata.topic(own.id).or_else(|| metadata.deleted_topic(own.id));
@@ -107,6 +109,7 @@ impl Queue {
                 partition.copy.error = None;
                 partition.retry_copies();
             }
+            partition.is_closed &= has_same_ending;
             partition.list.set_rules(rules);
         }
         (self.image, self.should_grant) = (image, true);
@@ -143,6 +146,10 @@ impl Queue {
             .rooms()
             .try_fold(excess, |left, (_, room)| left.checked_sub(room))?;
         (surplus > 0 && !self.consumers.are_missing()).then_some((longest, surplus))
+    }
+
+    pub(crate) fn is_ending(&self) -> bool {
+        self.image.as_ref().is_some_and(|image| image.is_ending())
     }
 
     pub(crate) fn available(&self) -> u64 {

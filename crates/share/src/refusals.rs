@@ -55,6 +55,16 @@ pub(crate) fn not_started() -> Refusal {
     Refusal::new(ErrorCode::CoordinatorNotAvailable, text).with_advice("retry shortly")
 }
 
+pub(crate) fn unsettled() -> Refusal {
+    let text = "the deleted queue is still looking for dead records";
+    Refusal::new(ErrorCode::CoordinatorNotAvailable, text).with_advice("retry shortly")
+}
+
+pub(crate) fn ending() -> Refusal {
+    let text = "the queue has been deleted, so it can only send or discard its dead records";
+    Refusal::new(ErrorCode::InvalidRequest, text).with_advice("see `tidelog queue describe`")
+}
+
 pub(crate) fn cannot_lock() -> Refusal {
     let text =
         "the queue cannot deliver records, because writes to the internal topic __share_group_state fail";

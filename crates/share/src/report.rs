@@ -194,6 +194,8 @@ pub enum Hindrance {
     ExchangeWithoutOwner,
     /// The queue has dropped so many records for a reason that no user chose, some of them lately.
     Loss(DropReason, u64),
+    /// The queue is deleted, and this hindrance keeps it from sending its last dead letters.
+    Ending(Box<Self>),
     /// A hindrance of the partition with this name.
     InPartition(String, Box<Self>),
 }
@@ -213,7 +215,7 @@ impl Hindrance {
             Self::DeadLettersUnread(..) => HindranceKind::DeadLettersUnread,
             Self::NoOwner(_) | Self::ExchangeWithoutOwner => HindranceKind::NoOwner,
             Self::Loss(..) => HindranceKind::RecordsLost,
-            Self::InPartition(_, hindrance) => hindrance.kind(),
+            Self::InPartition(_, hindrance) | Self::Ending(hindrance) => hindrance.kind(),
         }
     }
 }
@@ -285,6 +287,11 @@ impl fmt::Display for Hindrance {
                 "it dropped {}, because {}",
                 plural(*records, "record"),
                 reason.loss().unwrap_or(reason.name())
+            ),
+            Self::Ending(hindrance) => write!(
+                f,
+                "it is deleted, and stays until its dead letters are sent, or dropped by \
+                 `tidelog queue purge`: {hindrance}"
             ),
             Self::InPartition(partition, hindrance) => write!(f, "in partition {partition}, {hindrance}"),
         }

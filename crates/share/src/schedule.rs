@@ -225,6 +225,9 @@ impl Partition {
             return Some(Task::Clean(id));
         }
         let (settings, index) = (settings?, self.list.index());
+        if self.is_closed && self.list.entries().len() > index.dead.len() {
+            return Some(Task::Clear(id));
+        }
         if self.expired(at.now.wall_ms).next().is_some() || !index.spent.is_empty() {
             return Some(Task::Expire(id));
         }

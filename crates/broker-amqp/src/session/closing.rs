@@ -19,7 +19,7 @@ use tokio::task::yield_now;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use super::state::{CALL_BYTES, CHANNEL_BYTES, Load, Phase};
+use super::state::{CALL_BYTES, CHANNEL_BYTES, Consumer, Load, Phase};
 use super::{CLOSE_GRACE, Session, Threads};
 use crate::client::Client;
 
@@ -90,6 +90,11 @@ impl Session {
             Phase::Open | Phase::Closed => return,
             Phase::Closing => {}
         }
+        // The end of an auto-delete queue must not overtake the rejections that came before it.
+        let mut own = channel.consumers.values().filter_map(|id| self.consumers.get(id));
+        if !channel.rules.is_flushed() && own.any(Consumer::may_delete_queue) {
+            return self.flush_channel(number);
+        }
         let (consumers, unacked) = (std::mem::take(&mut channel.consumers), channel.rules.close());
         for id in consumers.into_values() {
             self.remove_consumer(id);
@@ -130,7 +135,7 @@ impl Session {
                 () = shutdown.cancelled() => {}
                 () = client.shared.drain.cancelled() => {}
             }
-            if client.stop.is_cancelled() || client.shared.drain.is_cancelled() {
+            if client.is_stopping() {
                 "broker forced connection closure with reason 'shutdown'"
             } else {
                 "the connection was idle for too long; open a channel, or send heartbeats"

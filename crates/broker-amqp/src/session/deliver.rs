@@ -16,7 +16,7 @@ use tidelog_share::command::Outcome;
 use tidelog_types::Refusal;
 use tokio::time::{Instant, sleep};
 
-use super::state::{Consumer, Item, MemoryEntry, Source, Task};
+use super::state::{Consumer, Item, MemoryEntry, Phase, Source, Task};
 use super::{ITEM_EFFORT, Session};
 use crate::convert::{count_of, message_of};
 use crate::stored;
@@ -93,7 +93,11 @@ impl Session {
         let Some(consumer) = self.consumers.get_mut(&id) else {
             return;
         };
-        let Some(channel) = self.channels.get_mut(&consumer.channel) else {
+        let Some(channel) = self
+            .channels
+            .get_mut(&consumer.channel)
+            .filter(|channel| channel.phase == Phase::Open)
+        else {
             return;
         };
         let credit = channel.rules.prefetch.credit(id);

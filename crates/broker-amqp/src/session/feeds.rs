@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::Session;
 use super::deliver::Recipient;
-use super::state::{Feed, Line, Source};
+use super::state::{Feed, Line, Phase, Source};
 use crate::convert::error_of;
 use crate::stored;
 
@@ -69,9 +69,12 @@ impl Session {
         feed.recall.cancel();
         self.owe(number, Duty::Settlement, 2);
         // After an error, the service goes on trying.
-        self.spawn(feed.attachment.detach(), move |session, _| {
-            session.discharge(number, Duty::Settlement, 1);
-        });
+        self.spawn(
+            feed.attachment.detach(self.client.is_stopping()),
+            move |session, _| {
+                session.discharge(number, Duty::Settlement, 1);
+            },
+        );
         if let Some(worker) = feed.worker {
             self.retire(number, worker);
         }
@@ -136,6 +139,7 @@ impl Session {
         let credit = self
             .channels
             .get(&number)
+            .filter(|channel| channel.phase == Phase::Open)
             .map_or(0, |channel| channel.rules.prefetch.credit(id));
         let room = if self.delivers() && !self.output.is_full() {
             credit as usize

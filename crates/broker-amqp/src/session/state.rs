@@ -182,6 +182,18 @@ pub(super) struct Consumer {
     pub(super) _presence: Presence,
 }
 
+impl Consumer {
+    pub(super) fn may_delete_queue(&self) -> bool {
+        let Source::Stored(feed) = &self.source else {
+            return false;
+        };
+        feed.attachment
+            .queue()
+            .declaration()
+            .is_some_and(|own| own.auto_delete)
+    }
+}
+
 pub(super) enum Source {
     Memory(MemoryQueueId),
     Stored(Box<Feed>),

@@ -292,8 +292,13 @@ impl LoadService {
                 known = image;
             }
         };
-        stop.run_until_cancelled(futures::future::join3(sampling, watching, queues.watch_logs()))
-            .await;
+        stop.run_until_cancelled(futures::future::join4(
+            sampling,
+            watching,
+            queues.watch_logs(),
+            queues.finish_endings(),
+        ))
+        .await;
     }
 
     fn note_deaths(&self, before: &ClusterImage, now: &ClusterImage) {

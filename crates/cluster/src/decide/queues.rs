@@ -208,7 +208,7 @@ pub(super) fn delete(
     id: QueueId,
 ) -> (Vec<Change>, CommandOutput) {
     let mut draft = Draft::new(image, index);
-    draft.delete_queue(id);
+    draft.delete_queue(id, None);
     (draft.changes, CommandOutput::QueueChanged)
 }
 

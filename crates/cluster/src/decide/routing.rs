@@ -5,14 +5,12 @@ use std::sync::Arc;
 use tidelog_types::space::Space;
 use tidelog_types::{BrokerId, ErrorCode, GroupId, QueueId, Refusal};
 
-use super::{Decision, deletion, refuse};
+use super::{Decision, ending, refuse};
 use crate::cascade::{Draft, is_unused};
 use crate::change::Change;
-use crate::command::DeleteTopic;
 use crate::ids::BrokerIncarnation;
 use crate::image::{ClusterImage, MetadataIndex};
 use crate::outcome::CommandOutput;
-use crate::own_topic;
 use crate::queue::QueueImage;
 use crate::route::{StoredTarget, check_load};
 use crate::routing::{
@@ -58,7 +56,7 @@ pub(super) fn expire(
     for &(queue, mark) in marks {
         let last_use = image.routing.last_uses.get(&queue);
         if last_use.is_some_and(|stamp| stamp.index == mark) && is_unused(image, queue) {
-            draft.delete_queue(queue);
+            draft.delete_queue(queue, None);
         }
     }
     (draft.changes, CommandOutput::QueueChanged)
@@ -106,7 +104,7 @@ pub fn check_edit(
             check_ends(binding)?;
             Ok(check.removal(&Key::Binding(Arc::clone(binding))))
         }
-        Edit::DeleteQueue { queue, if_unused, .. } => match image.queues.get(queue) {
+        Edit::DeleteQueue { queue, if_unused, .. } => match image.live_queue(*queue) {
             Some(queue) if *if_unused && image.routing.consumer_count(queue.id) > 0 => {
                 Err(request.vhost.queue_in_use(queue.declared_name()))
             }
@@ -117,7 +115,7 @@ pub fn check_edit(
             stored(Key::Consumer(*id)).map_or_else(|| check.attach(id.owner, consumer), Ok)
         }
         Edit::Claim(id, name) => stored(Key::Claim(*id)).map_or_else(|| check.claim(id.owner, name), Ok),
-        Edit::Detach(_) | Edit::Release(_) => Ok(EditEffect::Change),
+        Edit::Detach(_) | Edit::Evict(_) | Edit::Release(_) => Ok(EditEffect::Change),
         Edit::Touch(queue) => check.queue(*queue).map(|_| EditEffect::Change),
     }
 }
@@ -133,32 +131,14 @@ fn apply(draft: &mut Draft, request: &EditRequest) {
             queue,
             topic_deleted_ms,
             ..
-        } => {
-            let topic = topic_deleted_ms.and_then(|now_ms| delete_topic(&draft.image, queue, now_ms));
-            draft.extend(topic.unwrap_or_default());
-            draft.delete_queue(queue);
-        }
+        } => ending::delete(draft, queue, topic_deleted_ms),
         Edit::Attach(id, consumer) => draft.set(Entry::Consumer(id, consumer), user),
-        Edit::Detach(id) => draft.detach(id),
+        Edit::Detach(id) => draft.detach(id, false),
+        Edit::Evict(id) => draft.detach(id, true),
         Edit::Claim(id, name) => draft.set(Entry::Claim(id, name), user),
         Edit::Release(id) => draft.release(id),
         Edit::Touch(queue) => draft.touch(queue),
     }
-}
-
-fn delete_topic(image: &ClusterImage, queue: QueueId, now_ms: i64) -> Option<Vec<Change>> {
-    let topic_id = own_topic::unshared(image, image.queues.get(&queue)?)?.id;
-    let (changes, _) = deletion::delete(
-        image,
-        image.index,
-        DeleteTopic {
-            topic_id,
-            now_ms,
-            at_once: false,
-        },
-    )
-    .ok()?;
-    Some(changes)
 }
 
 fn ended(owner: BrokerIncarnation) -> Refusal {
@@ -267,7 +247,7 @@ impl Check<'_> {
     }
 
     fn queue(&self, id: QueueId) -> Result<&Arc<QueueImage>, Refusal> {
-        let queue = self.image.queues.get(&id);
+        let queue = self.image.live_queue(id);
         queue.ok_or_else(|| Refusal::new(ErrorCode::GroupIdNotFound, "the queue has just been deleted"))
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use tidelog_types::{GroupId, TopicId, UserName};
+use tidelog_types::{GroupId, LeaderEpoch, TopicId, UserName};
 
 use crate::ids::MetadataIndex;
 use crate::routing::QueueDeclaration;
@@ -32,6 +32,29 @@ pub struct QueueExtras {
     pub declaration: Option<Arc<QueueDeclaration>>,
     /// The index of that declaration, or 0.
     pub declared_at: MetadataIndex,
+    pub ending: Option<QueueEnd>,
+}
+
+/// Marks a deleted queue that may still owe dead letters. It keeps its name and its topic, but has
+/// no bindings or workers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct QueueEnd {
+    /// The index of the deletion.
+    pub since: MetadataIndex,
+    /// If set, a lasting queue's own topic is deleted with it, as of this time.
+    pub topic_deleted_ms: Option<i64>,
+}
+
+/// A step in the deletion of a queue. Those with an index apply only to that [`QueueEnd`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum EndStep {
+    /// Deletes the queue with its own topic, at this time in milliseconds since 1970.
+    Begin(i64),
+    /// The queue owes nothing more.
+    Finish(MetadataIndex),
+    /// A client has declared the queue again, and the coordinator of this epoch has emptied it. A
+    /// later one with old metadata would drop the new messages too.
+    Revive(MetadataIndex, LeaderEpoch),
 }
 
 /// The user who last set a queue's dead-letter topic or exchange. The copies need its rights.

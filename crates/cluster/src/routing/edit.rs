@@ -50,6 +50,8 @@ pub enum Edit {
     },
     Attach(ConsumerId, Consumer),
     Detach(ConsumerId),
+    /// Like `Detach`, for a consumer that its broker has ended. A durable queue stays.
+    Evict(ConsumerId),
     Claim(MemoryQueueId, GroupId),
     /// Removes a memory queue's name and bindings.
     Release(MemoryQueueId),

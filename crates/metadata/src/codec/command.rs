@@ -98,6 +98,7 @@ pub(crate) fn to_message(command: &Command) -> pb::ClusterCommand {
         Command::CreateQueue(create) => Kind::CreateQueue(queue::create_to(create)),
         Command::AlterQueue(alter) => Kind::AlterQueue(queue::alter_to(alter)),
         Command::DeleteQueue(id) => Kind::DeleteQueue(bytes(id.as_bytes())),
+        Command::EndQueues(steps) => Kind::EndQueues(queue::steps_to(steps)),
         Command::MovePartitions(targets) => Kind::MovePartitions(moves::command_to(targets)),
         &Command::SetMoveRate(bytes_per_second) => Kind::SetMoveRate(pb::MoveRate { bytes_per_second }),
         Command::ForgetRemoved { broker, through } => Kind::ForgetRemoved(pb::ForgetRemovedCommand {
@@ -202,6 +203,7 @@ pub(crate) fn from_message(message: pb::ClusterCommand) -> Result<Command, Decod
         Kind::AlterSecurity(alter) => Command::AlterSecurity(security::command_from(alter)?),
         Kind::CreateQueue(create) => Command::CreateQueue(queue::create_from(create)?),
         Kind::AlterQueue(alter) => Command::AlterQueue(queue::alter_from(alter)?),
+        Kind::EndQueues(steps) => Command::EndQueues(queue::steps_from(&steps)?),
         Kind::DeleteQueue(id) => Command::DeleteQueue(uuid!(QueueId, id, "queue id")?),
         Kind::MovePartitions(command) => Command::MovePartitions(moves::command_from(command)?),
         Kind::SetMoveRate(rate) => Command::SetMoveRate(rate.bytes_per_second),

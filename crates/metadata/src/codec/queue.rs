@@ -6,12 +6,13 @@ use bytes::Bytes;
 use tidelog_cluster::MetadataIndex;
 use tidelog_cluster::command::{AlterQueue, CreateQueue, ExtrasChange, NewExtras};
 use tidelog_cluster::queue::{
-    MoveState, MoveTask, QueueExtras, QueueImage, QueueOwner, QueueSettings, QueueTopic,
+    EndStep, MoveState, MoveTask, QueueEnd, QueueExtras, QueueImage, QueueOwner, QueueSettings, QueueTopic,
 };
 use tidelog_cluster::routing::{QueueDeclaration, Vhost};
 use tidelog_proto::storage::v1 as pb;
+use tidelog_proto::storage::v1::end_queues_command::queue::Step;
 use tidelog_proto::storage::v1::move_task_record::State;
-use tidelog_types::{GroupId, TopicId};
+use tidelog_types::{GroupId, LeaderEpoch, QueueId, TopicId};
 
 use super::arguments::{arguments_from, arguments_to};
 use super::topic::creator_from;
@@ -37,6 +38,10 @@ pub(super) fn image_to(queue: &QueueImage) -> pb::QueueRecord {
         creator: queue.extras.creator.as_ref().map(ToString::to_string),
         declaration: queue.declaration().map(declaration_to),
         declared_at: queue.extras.declared_at.0,
+        ending: queue.extras.ending.map(|one| pb::QueueEndingRecord {
+            since: one.since.0,
+            topic_deleted_ms: one.topic_deleted_ms,
+        }),
     }
 }
 
@@ -56,6 +61,10 @@ pub(super) fn image_from(queue: pb::QueueRecord) -> Result<QueueImage, DecodeErr
         creator: creator_from(queue.creator)?,
         declaration: queue.declaration.map(declaration_from).transpose()?,
         declared_at: MetadataIndex(queue.declared_at),
+        ending: queue.ending.map(|one| QueueEnd {
+            since: MetadataIndex(one.since),
+            topic_deleted_ms: one.topic_deleted_ms,
+        }),
     };
     Ok(QueueImage {
         id: uuid!(QueueId, queue.queue_id, "queue id")?,
@@ -132,6 +141,36 @@ pub(super) fn alter_from(alter: pb::AlterQueueCommand) -> Result<AlterQueue, Dec
             owner: alter.owner.map(owner_from).transpose()?.map(Box::new),
         },
     })
+}
+
+pub(super) fn steps_to(steps: &[(QueueId, EndStep)]) -> pb::EndQueuesCommand {
+    let queues = steps.iter().map(|&(id, step)| {
+        let (step, epoch) = match step {
+            EndStep::Begin(now_ms) => (Step::BeginMs(now_ms), 0),
+            EndStep::Finish(since) => (Step::Finish(since.0), 0),
+            EndStep::Revive(since, epoch) => (Step::Revive(since.0), epoch.0),
+        };
+        pb::end_queues_command::Queue {
+            queue_id: Bytes::copy_from_slice(id.as_bytes()),
+            step: Some(step),
+            epoch,
+        }
+    });
+    pb::EndQueuesCommand {
+        queues: queues.collect(),
+    }
+}
+
+pub(super) fn steps_from(command: &pb::EndQueuesCommand) -> Result<Vec<(QueueId, EndStep)>, DecodeError> {
+    let steps = command.queues.iter().map(|one| {
+        let step = match one.step.ok_or(DecodeError::Field("step of a queue's end"))? {
+            Step::BeginMs(now_ms) => EndStep::Begin(now_ms),
+            Step::Finish(since) => EndStep::Finish(MetadataIndex(since)),
+            Step::Revive(since) => EndStep::Revive(MetadataIndex(since), LeaderEpoch(one.epoch)),
+        };
+        Ok((uuid!(QueueId, one.queue_id, "queue id")?, step))
+    });
+    steps.collect()
 }
 
 fn declaration_to(declaration: &QueueDeclaration) -> pb::QueueDeclarationRecord {
@@ -291,6 +330,10 @@ mod tests {
                 moves: vec![task.clone()],
                 owner: Some(owner("::1")),
                 creator: "bob".parse().ok(),
+                ending: Some(QueueEnd {
+                    since: MetadataIndex(7),
+                    topic_deleted_ms: Some(0),
+                }),
                 ..QueueExtras::default()
             },
         };
@@ -330,5 +373,12 @@ mod tests {
             ..AlterQueue::of(queue_id)
         };
         assert_eq!(alter_from(alter_to(&alter)).unwrap(), alter);
+        let steps = [
+            EndStep::Begin(0),
+            EndStep::Finish(MetadataIndex(7)),
+            EndStep::Revive(MetadataIndex(7), LeaderEpoch(2)),
+        ]
+        .map(|step| (queue_id, step));
+        assert_eq!(steps_from(&steps_to(&steps)).unwrap(), steps);
     }
 }

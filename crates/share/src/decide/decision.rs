@@ -61,6 +61,7 @@ pub(crate) enum PartitionNote {
     ScanIsLazy(bool),
     CaughtUp(bool),
     TookOver,
+    Close,
     Copy(Job),
     Audit(Audit),
     /// These dead records are not copied again until this time.
@@ -84,6 +85,7 @@ impl PartitionNote {
             Self::TookOver => {
                 partition.earlier_result_end = Some(std::mem::replace(&mut partition.result_end, log_end));
             }
+            Self::Close => partition.is_closed = true,
             Self::Copy(job) => partition.copy = job,
             Self::Audit(audit) => partition.audit = audit,
             Self::RefusedCopies(offsets, until) => {

@@ -134,7 +134,7 @@ impl Builder<'_> {
             }
             return;
         };
-        if self.hand_out(settings) {
+        if !queue.is_ending() && self.hand_out(settings) {
             return;
         }
         self.note(Note::NothingToGrant);
@@ -143,7 +143,12 @@ impl Builder<'_> {
         let caught_up = queue.waiters.catching_up().take_while(|_| is_settled);
         let caught_up =
             caught_up.filter(|waiter| waiter.deadline > now && self.has_caught_up(settings, &waiter.acquire));
-        let ended: Vec<_> = caught_up.chain(queue.waiters.overdue(now)).collect();
+        let dismissed = queue.waiters.iter().take_while(|_| queue.is_ending());
+        let dismissed = dismissed.filter(|waiter| waiter.deadline > now && waiter.acquire.catch_up.is_none());
+        let ended: Vec<_> = caught_up
+            .chain(dismissed)
+            .chain(queue.waiters.overdue(now))
+            .collect();
         for waiter in ended {
             self.end_wait(settings, waiter.acquire.session);
         }

@@ -9,6 +9,7 @@
 //! - `bounds`: purges, trims and new starts, and the cleaning after them
 //! - `audit`: records that the log no longer has
 //! - `dead`: records that get no further delivery
+//! - `ending`: the last records of a deleted queue
 //! - `measure`: counts incoming records and their waits
 //! - `describe`: reports
 //! - `decision`: what they all build
@@ -21,6 +22,7 @@ mod dead;
 mod decision;
 mod describe;
 mod divide;
+mod ending;
 mod grant;
 mod measure;
 mod revoke;
@@ -32,7 +34,7 @@ use tidelog_types::Refusal;
 use self::decision::Builder;
 pub use self::decision::Decision;
 pub(crate) use self::decision::{Context, Note};
-use crate::command::{Command, Effect, Reply, Request, Task};
+use crate::command::{Command, DeadAction, Effect, Reply, Request, Task};
 use crate::ids::RequestId;
 use crate::refusals;
 
@@ -66,6 +68,7 @@ pub(crate) fn decide(context: &Context<'_>, command: &Command) -> Decision {
         Command::Tend(_, task) => match *task {
             Task::Drop(partition) => builder.drop_partition(partition),
             Task::Clean(partition) => builder.clean(partition),
+            Task::Clear(partition) => builder.clear(partition),
             Task::Expire(partition) => builder.expire(partition),
             Task::MakeRoom(partition) => builder.make_room(partition),
             Task::DropDead(partition) => builder.drop_dead(partition),
@@ -94,6 +97,15 @@ fn respond<'a>(
         Request::Trimmed(partition, log_start) => Reply::Changed(builder.trimmed(*partition, *log_start)),
         Request::Purge(ends) => Reply::Changed(builder.purge(ends)?),
         Request::PurgeWaiting(ends) => Reply::Changed(builder.purge_waiting(ends)?),
+        Request::Close(ends) => {
+            builder.close(settings, ends)?;
+            Reply::Queue(Box::new(describe::queue(builder.context, settings)))
+        }
+        Request::SetStart(_) | Request::Dead(DeadAction::Redrive, _) | Request::Reopen(_)
+            if builder.context.queue.is_ending() =>
+        {
+            return Err(refusals::ending());
+        }
         Request::SetStart(starts) => Reply::Changed(builder.set_start(starts)?),
         Request::Dead(action, only) => Reply::Changed(builder.change_dead(*action, only.as_deref())),
         Request::Reopen(records) => Reply::Acknowledged(builder.reopen(records)),

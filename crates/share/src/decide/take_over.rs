@@ -16,6 +16,8 @@ use crate::scan::{Scan, ScanResult, ScanStart};
 
 /// Pause after a failed scan. A new leader ends it.
 const RETRY: Duration = Duration::from_millis(200);
+/// Pause between a deleted queue's scans, which only look for a log that has diverged.
+const CLOSED_RETRY: Duration = Duration::from_mins(1);
 
 impl Builder<'_> {
     pub(super) fn start_scan(&mut self, id: TopicIdPartition) {
@@ -142,6 +144,17 @@ impl Builder<'_> {
             return;
         }
         let at = self.context.at;
+        // The records may be those of the queue's next life, which this metadata does not show yet.
+        if partition.is_closed && result.as_ref().is_ok_and(|found| found.next > found.from) {
+            let not_before = at.now.monotonic + CLOSED_RETRY;
+            return self.note_partition(
+                id,
+                PartitionNote::Scan(Job {
+                    not_before,
+                    ..Job::default()
+                }),
+            );
+        }
         let ended = Job {
             running: None,
             not_before: result

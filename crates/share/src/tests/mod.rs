@@ -3,6 +3,7 @@
 mod ahead;
 mod audits;
 mod credit;
+mod ending;
 mod following;
 mod invariants;
 mod lifecycle;

@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
+use tidelog_cluster::level;
 use tidelog_cluster::queue::QueueImage;
 use tidelog_cluster::routing::{Consumer, ConsumerId, ConsumerState, Edit, MAX_NAME_BYTES, Vhost};
 use tidelog_types::{ErrorCode, Refusal};
 use tokio::sync::watch;
 
 use super::commit::RightsCheck;
-use super::presence::lacks_topics;
+use super::presence::{Tenure, lacks_topics};
 use super::{ExchangeService, naming_queue, request};
 use crate::service::Caller;
 use crate::service::access::Operation;
@@ -21,6 +22,7 @@ pub struct Attachment {
     queue: Arc<QueueImage>,
     state: watch::Receiver<ConsumerState>,
     is_detached: bool,
+    tenure: Tenure,
 }
 
 impl ExchangeService {
@@ -58,6 +60,7 @@ impl ExchangeService {
             queue,
             state,
             is_detached: false,
+            tenure: self.tenure()?,
         };
         let attached = self
             .commit(caller, request(caller, vhost, Edit::Attach(id, consumer)), rights)
@@ -108,12 +111,24 @@ impl Attachment {
     }
 
     /// Like a drop, but waits until every broker has the result, such as a deleted queue.
-    pub async fn detach(mut self) -> Result<(), Refusal> {
+    /// `is_stopping` is true if the consumer ends because its broker does.
+    pub async fn detach(mut self, is_stopping: bool) -> Result<(), Refusal> {
         if !self.begin_detach() {
             return Ok(());
         }
-        let commit = self.service.shared.committer.owe(Edit::Detach(self.id));
-        self.service.settle(commit).await
+        let commit = self.service.shared.committer.owe(self.farewell(is_stopping));
+        self.service.settle(commit).await?;
+        self.service.shared.queues.await_end(self.queue.id).await;
+        Ok(())
+    }
+
+    fn farewell(&self, is_stopping: bool) -> Edit {
+        let is_forced = is_stopping || self.service.tenure().is_err() || self.tenure.has_ended();
+        if is_forced && self.service.shared.queues.image().feature_level >= level::SIXTH {
+            Edit::Evict(self.id)
+        } else {
+            Edit::Detach(self.id)
+        }
     }
 
     /// Returns true, once, if the metadata may still have the consumer.
@@ -135,7 +150,10 @@ impl Attachment {
 impl Drop for Attachment {
     fn drop(&mut self) {
         if self.begin_detach() {
-            self.service.shared.committer.owe(Edit::Detach(self.id));
+            self.service
+                .shared
+                .committer
+                .owe(self.farewell(self.service.shared.stop.is_cancelled()));
         }
     }
 }

@@ -64,7 +64,11 @@ impl Job {
     }
 
     fn is_abandoned(&self) -> bool {
-        self.reply.is_closed() && !matches!(self.request.edit, Edit::Detach(_) | Edit::Release(_))
+        self.reply.is_closed()
+            && !matches!(
+                self.request.edit,
+                Edit::Detach(_) | Edit::Evict(_) | Edit::Release(_)
+            )
     }
 }
 

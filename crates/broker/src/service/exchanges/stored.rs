@@ -60,7 +60,10 @@ impl ExchangeService {
         let image = self.current_image()?;
         match image.routing.claimant(&full) {
             Some(_) => Err(vhost.locked(name)),
-            None => Ok(image.queue_by_name(&full).cloned()),
+            None => Ok(image
+                .queue_by_name(&full)
+                .filter(|queue| !queue.is_ending())
+                .cloned()),
         }
     }
 
@@ -77,13 +80,15 @@ impl ExchangeService {
         }
         let name = declaration.vhost.queue(&declaration.name);
         let (deadline, mut pause) = (Instant::now() + PATIENCE, RETRY);
+        let is_known = || self.shared.queues.image().queue_by_name(&name).is_some();
         loop {
+            let was_known = is_known();
             let refusal = match self.declare_once(caller, &declaration, is_generated).await {
                 Ok(status) => return Ok(status),
                 Err(refusal) => refusal,
             };
             let may_pass = match refusal.code {
-                ErrorCode::DuplicateResource => self.shared.queues.image().queue_by_name(&name).is_some(),
+                ErrorCode::DuplicateResource => was_known || is_known(),
                 ErrorCode::TopicAlreadyExists
                 | ErrorCode::GroupIdNotFound
                 | ErrorCode::InvalidReplicaAssignment => true,
@@ -113,6 +118,14 @@ impl ExchangeService {
         } else {
             Operation::AlterConfigs
         };
+        let queues = &self.shared.queues;
+        if let Some(old) = queues
+            .image()
+            .queue_by_name(&vhost.queue(name))
+            .filter(|old| old.is_ending())
+        {
+            Box::pin(queues.make_way(caller, old, declaration)).await?;
+        }
         if let Some(queue) = self.look_up(caller, vhost, name, operation)? {
             queue.check_declaration(declaration)?;
             return self.status(caller, &queue, name).await;
@@ -267,6 +280,7 @@ impl ExchangeService {
         });
         rights(caller)?;
         self.commit(caller, request(caller, vhost, edit), rights).await?;
+        queues.await_end(queue.id).await;
         tracing::info!(%caller, queue = queue.name.as_str(), "queue deleted");
         Ok(messages)
     }

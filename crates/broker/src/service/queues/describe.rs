@@ -407,21 +407,29 @@ impl QueueService {
         QueueDescription {
             counts: unavailable.is_none().then_some(counts),
             oldest_ms: ages.into_iter().flatten().min(),
-            hindrance: unavailable.or_else(|| {
-                let all = partitions.iter().filter_map(|one| one.hindrance.clone());
-                let all = all.chain(lost_topic(image, queue));
-                let of_letters = || {
-                    unread
-                        .flatten()
-                        .or_else(|| owner_hindrance(caller?, image, queue))
-                };
-                let loss = report
-                    .loss
-                    .map(|reason| Hindrance::Loss(reason, report.totals.drops[reason]));
-                all.chain(loss)
-                    .min_by_key(|it| it.kind() == HindranceKind::OpenTransaction)
-                    .or_else(of_letters)
-            }),
+            hindrance: unavailable
+                .or_else(|| {
+                    let all = partitions.iter().filter_map(|one| one.hindrance.clone());
+                    let all = all.chain(lost_topic(image, queue));
+                    let of_letters = || {
+                        unread
+                            .flatten()
+                            .or_else(|| owner_hindrance(caller?, image, queue))
+                    };
+                    let loss = report
+                        .loss
+                        .map(|reason| Hindrance::Loss(reason, report.totals.drops[reason]));
+                    all.chain(loss)
+                        .min_by_key(|it| it.kind() == HindranceKind::OpenTransaction)
+                        .or_else(of_letters)
+                })
+                .map(|why| {
+                    if queue.is_ending() {
+                        Hindrance::Ending(Box::new(why))
+                    } else {
+                        why
+                    }
+                }),
             dead_letters,
             totals: report.totals,
             recent: report.recent,

@@ -30,7 +30,7 @@ impl QueueService {
         let (caller, image) = (caller.by_cluster_right(Operation::Describe), self.image());
         let all = image.queues_by_name(None);
         Ok(all
-            .filter(|queue| caller.may_on_group(Operation::Describe, &queue.name))
+            .filter(|queue| !queue.is_ending() && caller.may_on_group(Operation::Describe, &queue.name))
             .cloned()
             .collect())
     }

@@ -12,7 +12,7 @@ use tidelog_cluster::image::{ClusterImage, MetadataIndex, TopicImage};
 use tidelog_cluster::proposal::{self, Proposal};
 use tidelog_cluster::queue::changes::{prepare, prepare_new};
 use tidelog_cluster::queue::configs::{DELIVERY_LIMIT, HEADERS, RETENTION_HOLD, SETTINGS, START, SUBJECTS};
-use tidelog_cluster::queue::{MAX_QUEUE_TOPICS, QueueImage, QueueSettings};
+use tidelog_cluster::queue::{EndStep, MAX_QUEUE_TOPICS, QueueImage, QueueSettings};
 use tidelog_cluster::{TopicConfigs, level};
 use tidelog_share::{Reply, Request};
 use tidelog_types::limits::MAX_MAX_MESSAGE_BYTES;
@@ -158,7 +158,8 @@ impl QueueService {
         let authorize = || authorize_settings(caller, &name, &topics, &settings);
         authorize()?;
         let id = new.id.unwrap_or_else(|| QueueId(Uuid::new_v4()));
-        if image.queue_by_name(&name).is_some_and(|known| known.id != id) {
+        if let Some(known) = image.queue_by_name(&name).filter(|known| known.id != id) {
+            known.check_alive(ErrorCode::DuplicateResource)?;
             return Err(queue_exists(&name));
         }
         self.check_new_name(&name).await?;
@@ -453,14 +454,33 @@ impl QueueService {
     /// Deletes a queue and its state. Its topics do not change.
     pub async fn delete(&self, caller: &Caller, name: &GroupId, within: Duration) -> Result<(), Refusal> {
         let (_, queue) = self.find(caller, Operation::Delete, name)?;
-        let authorize = || caller.authorize_group(Operation::Delete, name);
-        self.propose(
-            caller,
-            authorize,
-            proposal::delete_queue(queue.id),
-            Instant::now() + within,
-        )
-        .await?;
+        self.end(caller, &queue, None, within).await
+    }
+
+    /// Deletes a queue, and with it its own topic if that is given.
+    pub(super) async fn end(
+        &self,
+        caller: &Caller,
+        queue: &QueueImage,
+        topic: Option<&TopicImage>,
+        within: Duration,
+    ) -> Result<(), Refusal> {
+        let name = &queue.name;
+        let authorize = || {
+            caller.authorize_group(Operation::Delete, name)?;
+            topic.map_or(Ok(()), |topic| {
+                caller
+                    .by_cluster_right(Operation::Delete)
+                    .authorize_by_id(Operation::Delete, topic)
+            })
+        };
+        let proposal = match topic {
+            Some(_) => proposal::end_queues(vec![(queue.id, EndStep::Begin(self.now_ms()))]),
+            None => proposal::delete_queue(queue.id),
+        };
+        self.propose(caller, authorize, proposal, Instant::now() + within)
+            .await?;
+        self.await_end(queue.id).await;
         tracing::info!(%caller, queue = name.as_str(), "queue deleted");
         Ok(())
     }

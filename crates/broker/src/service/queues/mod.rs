@@ -5,6 +5,7 @@
 //! - [`work`]: polls and streams of workers
 //! - `acknowledge`: their verdicts
 //! - [`manage`]: creates, alters and deletes queues
+//! - `ending`: deleted ones that still owe dead letters
 //! - `purge`: empties them
 //! - [`describe`]: counts, for people and for metrics
 //! - `exact`: counts that include every confirmed message
@@ -24,6 +25,7 @@
 mod acknowledge;
 mod dead;
 pub mod describe;
+mod ending;
 mod exact;
 pub mod inspect;
 mod letter_state;

@@ -33,6 +33,7 @@ pub(super) fn topic_for_sends(
     queue: &QueueImage,
 ) -> Result<Arc<TopicImage>, Refusal> {
     let name = &queue.name;
+    queue.check_alive(ErrorCode::GroupIdNotFound)?;
     let [only] = queue.topics[..] else {
         return Err(invalid(format!(
             "queue \"{name}\" takes no records directly, because it does not have exactly one topic"

@@ -13,7 +13,7 @@ use tidelog_cluster::queue::changes::{prepare, prepare_new};
 use tidelog_cluster::queue::configs::START;
 use tidelog_cluster::queue::{QueueImage, QueueSettings};
 use tidelog_cluster::routing::{Destination, QueueDeclaration, topic_of};
-use tidelog_cluster::{level, proposal};
+use tidelog_cluster::{level, may_owe, proposal};
 use tidelog_types::{ErrorCode, GroupId, QueueId, Refusal, TopicName};
 use tokio::time::{Instant, timeout};
 use uuid::Uuid;
@@ -159,7 +159,8 @@ impl QueueService {
         authorize()?;
         self.check_current()?;
         level::check_queues(&image)?;
-        if image.queue_by_name(&name).is_some() {
+        if let Some(known) = image.queue_by_name(&name) {
+            known.check_alive(ErrorCode::DuplicateResource)?;
             return Err(queue_exists(&name));
         }
         self.check_new_name(&name).await?;
@@ -393,6 +394,30 @@ impl QueueService {
         if let Some(letters) = letters {
             caller.authorize_group(Operation::Delete, &letters.name)?;
         }
+        // The topic must outlast the queue's dead letters and its bindings.
+        let is_bound = image
+            .routing
+            .bindings_to(&Destination::Queue(queue.id))
+            .next()
+            .is_some();
+        let is_needed = (letters.is_none() && may_owe(&image, &queue))
+            || (is_bound && image.feature_level >= level::SIXTH);
+        let last = doomed
+            .extract_if(.., |topic| is_needed && queue.has_topic(topic.id))
+            .next();
+        if let Some(topic) = last {
+            let goes = unshared(&image, &queue).is_some()
+                && queue
+                    .extras
+                    .ending
+                    .is_none_or(|own| own.topic_deleted_ms.is_some());
+            let names = if goes {
+                &mut removal.deleted_topics
+            } else {
+                &mut removal.kept_topics
+            };
+            names.push(topic.name.clone());
+        }
         // The queue goes last, so that a retry still finds all that is left.
         for topic in doomed {
             self.shared
@@ -405,7 +430,7 @@ impl QueueService {
             self.delete(caller, &letters.name, left()).await?;
             removal.dead_letter_queue = Some(letters.name.clone());
         }
-        self.delete(caller, name, left()).await?;
+        self.end(caller, &queue, last.map(AsRef::as_ref), left()).await?;
         Ok(removal)
     }
 }

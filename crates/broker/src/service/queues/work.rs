@@ -396,7 +396,7 @@ impl Worker {
                 format!("queue \"{name}\" has been deleted"),
             )
         };
-        image.queues.get(id).ok_or_else(deleted)
+        image.live_queue(*id).ok_or_else(deleted)
     }
 
     /// Checks the rights on the queue and these topics, or all of its topics.

@@ -139,6 +139,7 @@ fn hindrance_to(hindrance: Hindrance) -> Option<peer::ShareHindrance> {
         | Hindrance::Unavailable(_)
         | Hindrance::DeadLettersUnread(..)
         | Hindrance::Loss(..)
+        | Hindrance::Ending(_)
         | Hindrance::NoOwner(_)
         | Hindrance::ExchangeStuck(_)
         | Hindrance::ExchangeWithoutOwner

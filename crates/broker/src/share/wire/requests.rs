@@ -55,6 +55,7 @@ pub(super) fn to(request: Request) -> Wire {
         Request::Trimmed(partition, offset) => Wire::Trimmed(position_to((partition, offset))),
         Request::Purge(ends) => Wire::Purge(list_to(ends, position_to)),
         Request::PurgeWaiting(ends) => Wire::PurgeWaiting(list_to(ends, position_to)),
+        Request::Close(ends) => Wire::Close(list_to(ends, position_to)),
         Request::SetStart(starts) => Wire::SetStart(list_to(starts, position_to)),
         Request::Dead(action, only) => Wire::Dead(peer::ShareDead {
             discard: action == DeadAction::Discard,
@@ -107,6 +108,7 @@ pub(super) fn from(request: Wire) -> Option<Request> {
         }
         Wire::Purge(ends) => Request::Purge(list_from(&ends, position_from)?),
         Wire::PurgeWaiting(ends) => Request::PurgeWaiting(list_from(&ends, position_from)?),
+        Wire::Close(ends) => Request::Close(list_from(&ends, position_from)?),
         Wire::SetStart(starts) => Request::SetStart(list_from(&starts, position_from)?),
         Wire::Dead(dead) => {
             let action = if dead.discard {

@@ -9,8 +9,8 @@ use tidelog_types::space::Space;
 use super::*;
 use crate::command::{AlterQueue, AlterTopicConfigs, CreateQueue, NewExtras};
 use crate::expiry::Expiries;
-use crate::queue::QueueOwner;
 use crate::queue::configs::{DEAD_LETTER_EXCHANGE, DEAD_LETTER_TOPIC};
+use crate::queue::{EndStep, QueueOwner};
 use crate::recovery::{Survivors, recover};
 use crate::routing::{
     AlterRouting, Binding, Consumer, ConsumerId, ConsumerState, Destination, Edit, EditRequest, Exchange,
@@ -179,9 +179,33 @@ fn plain_deletion_cascades_but_spares_a_shared_topic() {
 }
 
 #[test]
+fn queue_with_dead_letters_keeps_only_its_topic_until_the_same_ending_is_finished() {
+    let mut log = Log::with_brokers(3);
+    let queue = log.declare(1, true, &[("x-dead-letter-exchange", "failed".into())]);
+    let step = |log: &mut Log, step| log.apply(Command::EndQueues(vec![(queue, step)])).unwrap();
+    let end = |log: &mut Log| {
+        log.bind(binding("amq.direct", "", Destination::Queue(queue)));
+        let consumer = log.attach(1, queue, false).unwrap();
+        log.edit(1, Edit::Detach(consumer)).unwrap();
+        log.image.index
+    };
+    let first = end(&mut log);
+    assert_eq!(log.attach(1, queue, false), Err(Fault::NotFound));
+    step(&mut log, EndStep::Revive(first, tidelog_types::LeaderEpoch(0)));
+    let second = end(&mut log);
+    step(&mut log, EndStep::Finish(first));
+    log.apply(Command::DeleteQueue(queue)).unwrap();
+    assert_eq!(log.stock(), [1, 1, 0, 0, 0, 0]);
+    step(&mut log, EndStep::Finish(second));
+    assert_eq!(log.stock(), [0; 6]);
+}
+
+#[test]
 fn end_of_an_incarnation_removes_all_that_it_owned() {
-    for end in ["fence", "register", "recover"] {
+    let ends = ["fence", "register", "recover"].map(|end| [(end, 5), (end, 6)]);
+    for (end, level) in ends.concat() {
         let (mut log, ..) = chain();
+        log.image.feature_level = crate::FeatureLevel(level);
         log.edit(1, Edit::Claim(log.memory(1), "mine".parse().unwrap()))
             .unwrap();
         log.bind(binding("a", "", Destination::Memory(log.memory(2))));
@@ -209,7 +233,12 @@ fn end_of_an_incarnation_removes_all_that_it_owned() {
             }
         }
         assert_eq!(log.code(late), ErrorCode::StaleBrokerEpoch);
-        assert_eq!(log.stock(), [0; 6], "{end}");
+        // From level 6 on, the durable auto-delete queue stays.
+        assert_eq!(
+            log.stock(),
+            if level == 5 { [0; 6] } else { [1, 1, 2, 2, 0, 0] },
+            "{end}"
+        );
     }
 }
 

@@ -68,8 +68,11 @@ async fn dead_letter_exchange_stops_when_its_owner_loses_a_right() -> Result<()>
             })
             .await;
             assert_eq!(site.summary(queue).await.counts.unwrap().dead, 1, "{queue}");
-            // Otherwise the letter would go with the rights of the next round.
+            // Nor by deleting it: the letter waits for its owner's right.
             admin.call(delete(queue)).await?;
+            check_empty(&mut admin).await?;
+            site.allow_all_but(&[]).await;
+            assert_eq!(admin.take(JOBS).await?.text(), "forbidden");
         }
         check_empty(&mut admin).await?;
     }
