@@ -38,6 +38,7 @@ pub struct Entry<G> {
 pub struct MemoryQueue<G> {
     settings: Settings,
     arrivals: u64,
+    credit: usize,
     waiting: BTreeMap<Place, Box<Entry<G>>>,
     expiries: BTreeSet<(u64, Place)>,
 }
@@ -47,6 +48,7 @@ impl<G> MemoryQueue<G> {
         Self {
             settings,
             arrivals: 0,
+            credit: 0,
             waiting: BTreeMap::new(),
             expiries: BTreeSet::new(),
         }
@@ -77,7 +79,7 @@ impl<G> MemoryQueue<G> {
 
     /// Takes the next message for a delivery.
     pub fn pop(&mut self) -> Option<Box<Entry<G>>> {
-        let mut entry = self.remove_first()?;
+        let mut entry = self.remove(*self.waiting.keys().next()?)?;
         entry.deliveries = entry.deliveries.saturating_add(1);
         Some(entry)
     }
@@ -98,25 +100,45 @@ impl<G> MemoryQueue<G> {
         None
     }
 
+    /// Sets the number of messages that consumers have room for. So many neither expire nor count
+    /// for the length, because they wait only for their connection.
+    pub const fn set_credit(&mut self, credit: usize) {
+        self.credit = credit;
+    }
+
     /// Takes a message whose time is over, wherever it stands.
     pub fn expire(&mut self, now_ms: u64) -> Option<Box<Entry<G>>> {
         if self.next_expiry_ms()? > now_ms {
             return None;
         }
-        let (_, place) = self.expiries.pop_first()?;
-        self.waiting.remove(&place)
+        self.remove(self.expiries.first()?.1)
     }
 
-    /// Takes the first message if the queue is too long.
+    /// Takes the first message that no consumer has room for, if the queue is too long.
     pub fn trim(&mut self) -> Option<Box<Entry<G>>> {
-        if self.settings.max_length? >= self.len() as u64 {
+        let length = self.len().saturating_sub(self.credit);
+        if self.settings.max_length? >= length as u64 {
             return None;
         }
-        self.remove_first()
+        let mut places = self.waiting.keys().copied();
+        let place = if self.credit < length {
+            places.nth(self.credit)
+        } else {
+            places.nth_back(length - 1)
+        };
+        self.remove(place?)
     }
 
     pub fn next_expiry_ms(&self) -> Option<u64> {
-        self.expiries.first().map(|(ms, _)| *ms)
+        self.expiries
+            .first()
+            .filter(|_| self.len() > self.credit)
+            .map(|(ms, _)| *ms)
+    }
+
+    /// True if a waiting message can die.
+    pub fn has_limits(&self) -> bool {
+        self.settings.max_length.is_some() || !self.expiries.is_empty()
     }
 
     /// Drops the waiting messages, and returns their number.
@@ -130,8 +152,8 @@ impl<G> MemoryQueue<G> {
         self.waiting.insert(entry.place, entry);
     }
 
-    fn remove_first(&mut self) -> Option<Box<Entry<G>>> {
-        let (place, entry) = self.waiting.pop_first()?;
+    fn remove(&mut self, place: Place) -> Option<Box<Entry<G>>> {
+        let entry = self.waiting.remove(&place)?;
         if let Some(ms) = entry.expires_ms {
             self.expiries.remove(&(ms, place));
         }
@@ -199,6 +221,18 @@ mod tests {
         let mut queue = filled(settings, &[(0, ""); 4]);
         queue.pop();
         assert_eq!(all(|| queue.trim()), [1, 2]);
+    }
+
+    #[test]
+    fn limits_spare_what_consumers_have_room_for() {
+        let settings = Settings {
+            max_length: Some(1),
+            ..Settings::default()
+        };
+        let mut queue = filled(settings, &[(0, "0"); 5]);
+        queue.set_credit(2);
+        assert_eq!(all(|| queue.trim()), [2, 3]);
+        assert_eq!((all(|| queue.expire(1)).len(), queue.next_expiry_ms()), (1, None));
     }
 
     #[test]

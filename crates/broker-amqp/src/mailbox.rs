@@ -35,6 +35,8 @@ pub(crate) struct QueueMailbox {
     pub(crate) account: MailAccount,
     /// The length at which publishes are refused.
     pub(crate) max_length: u64,
+    /// The number of further messages that consumers have room for.
+    pub(crate) credit: AtomicU64,
     /// The number of waiting messages, with those in the inbox.
     pub(crate) length: AtomicU64,
 }
@@ -42,10 +44,14 @@ pub(crate) struct QueueMailbox {
 impl Mailbox for QueueMailbox {
     fn deliver(&self, record: QueueRecord) -> Reception {
         let message = message_of(record, "");
-        let Some(charge) = self.account.charge(message.size_bytes()) else {
+        let Some(charge) = self.account.charge(message.size_bytes(), &message.content.body) else {
             return Reception::Gone;
         };
-        if self.length.fetch_add(1, Ordering::Relaxed) >= self.max_length {
+        if self.length.fetch_add(1, Ordering::Relaxed)
+            >= self
+                .max_length
+                .saturating_add(self.credit.load(Ordering::Relaxed))
+        {
             self.length.fetch_sub(1, Ordering::Relaxed);
             return Reception::Full;
         }

@@ -3,12 +3,14 @@
 use std::collections::{BTreeSet, HashMap};
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use bytes::Bytes;
 use tidelog_amqp::channel::Duty;
 use tidelog_amqp::death::Reason;
+use tidelog_amqp::limits::UNLIMITED_CREDIT;
 use tidelog_amqp::memory_queue::{MemoryQueue, Settings};
 use tidelog_amqp::{Error, MethodKind, ReplyCode};
 use tidelog_broker::service::access::Operation;
@@ -27,6 +29,8 @@ use crate::metrics::Presence;
 
 /// The memory of an empty queue.
 const QUEUE_BYTES: usize = 1536;
+/// The credit of further consumers of one queue is not counted, which bounds the work per message.
+const MAX_COUNTED_CONSUMERS: usize = 100;
 /// A later alarm rings early, and is set again.
 const MAX_ALARM_MS: u64 = 24 * 3_600_000;
 
@@ -114,6 +118,7 @@ impl Session {
             inbox: Arc::clone(&self.memory.inbox),
             account: self.mail_account(),
             max_length: max_length.unwrap_or(u64::MAX),
+            credit: AtomicU64::new(0),
             length: AtomicU64::new(0),
         });
         if let Some(claim) = &claim {
@@ -127,7 +132,7 @@ impl Session {
                     .publisher
                     .mailboxes()
                     .open(id, Arc::<QueueMailbox>::clone(&mailbox)),
-                mailbox.account.charge(QUEUE_BYTES),
+                mailbox.account.charge(QUEUE_BYTES, &Bytes::new()),
                 Presence::new(&self.client.shared.counts.memory_queues),
             ),
             claim,
@@ -236,7 +241,34 @@ impl Session {
         self.tend(id);
     }
 
+    /// Shows a queue with limits how many messages its consumers have room for. A slow connection
+    /// gets that room only while memory is plentiful, so that a length prevents its eviction.
+    pub(super) fn update_credit(&mut self, id: MemoryQueueId) {
+        let has_limits =
+            |queue: &&mut OwnQueue| queue.messages.has_limits() || queue.mailbox.max_length < u64::MAX;
+        let Some(queue) = self.memory.queues.get_mut(&id).filter(has_limits) else {
+            return;
+        };
+        let active = if queue.has_single_consumer() {
+            1
+        } else {
+            MAX_COUNTED_CONSUMERS
+        };
+        let credits = queue.consumers.iter().take(active).filter_map(|id| {
+            let channel = self.channels.get(&self.consumers.get(id)?.channel)?;
+            Some(channel.rules.prefetch.credit(*id).min(UNLIMITED_CREDIT) as usize)
+        });
+        let credit = if queue.mailbox.account.has_spare_memory() {
+            credits.sum()
+        } else {
+            0
+        };
+        queue.messages.set_credit(credit);
+        queue.mailbox.credit.store(credit as u64, Ordering::Relaxed);
+    }
+
     pub(super) fn announce(&mut self, id: MemoryQueueId) {
+        self.update_credit(id);
         if let Some(queue) = self.memory.queues.get_mut(&id) {
             queue.announce(&mut self.ready);
         }
@@ -244,6 +276,7 @@ impl Session {
 
     /// Applies a queue's limits of time and length, and sets its alarm.
     pub(super) fn tend(&mut self, id: MemoryQueueId) {
+        self.update_credit(id);
         let now_ms = self.memory.now_ms();
         let Some(queue) = self.memory.queues.get_mut(&id) else {
             return;

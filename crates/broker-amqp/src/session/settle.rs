@@ -82,6 +82,7 @@ impl Session {
                 }
                 Item::Memory(queue, entry) => {
                     self.discharge(number, Duty::Settlement, 1);
+                    self.update_credit(queue);
                     match verdict {
                         Verdict::Accept => {}
                         Verdict::Reject => self.bury(queue, entry, Reason::Rejected),

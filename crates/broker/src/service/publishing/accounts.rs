@@ -1,13 +1,53 @@
 //! Limits the memory of all memory queues. Their publishers must not wait for one slow consumer, so
 //! beyond the limit the largest connection of the largest party is evicted.
+//! The queues of a broadcast share its body, which therefore counts once against the limit.
 
+use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use parking_lot::Mutex;
 use tidelog_fair::{Limit, Party, Reading, Resources};
 use tidelog_types::{ErrorCode, Refusal};
 use tokio_util::sync::CancellationToken;
+
+/// Size from which a body is worth counting once, in bytes.
+const SHARED_BYTES: usize = 1024;
+
+/// The address and the size of a body.
+type BodyId = (usize, usize);
+
+fn id_of(body: &Bytes) -> BodyId {
+    (body.as_ptr().addr(), body.len())
+}
+
+/// The number of uses of each body.
+#[derive(Debug, Default)]
+struct Bodies(HashMap<BodyId, usize>);
+
+impl Bodies {
+    /// Returns true for the first use.
+    fn add(&mut self, id: BodyId) -> bool {
+        let uses = self.0.entry(id).or_default();
+        *uses += 1;
+        *uses == 1
+    }
+
+    /// Returns true for the last use.
+    fn remove(&mut self, id: BodyId) -> bool {
+        let Entry::Occupied(mut uses) = self.0.entry(id) else {
+            return false;
+        };
+        *uses.get_mut() -= 1;
+        let is_last = *uses.get() == 0;
+        if is_last {
+            uses.remove();
+            self.0.shrink_to(4 * self.0.len() + 16);
+        }
+        is_last
+    }
+}
 
 pub(super) struct Accounts(Arc<Mutex<Ledger>>);
 
@@ -15,6 +55,8 @@ pub(super) struct Accounts(Arc<Mutex<Ledger>>);
 struct Ledger {
     capacity: usize,
     used: usize,
+    /// Each balance is one use.
+    bodies: Bodies,
     /// An evicted account leaves at once, so that no other goes while its connection closes.
     balances: HashMap<u64, Balance>,
     next_id: u64,
@@ -24,7 +66,9 @@ struct Ledger {
 #[derive(Debug)]
 struct Balance {
     party: Party,
+    /// With the bodies that other connections hold too.
     bytes: usize,
+    bodies: Bodies,
     eviction: CancellationToken,
 }
 
@@ -44,7 +88,10 @@ struct Account {
 #[must_use]
 pub struct MailCharge {
     account: Arc<Account>,
+    /// Without `body`.
     bytes: usize,
+    /// Keeps its address from being used again.
+    body: Option<Bytes>,
 }
 
 impl Accounts {
@@ -67,6 +114,7 @@ impl Accounts {
             Balance {
                 party,
                 bytes: 0,
+                bodies: Bodies::default(),
                 eviction: eviction.clone(),
             },
         );
@@ -88,7 +136,12 @@ impl Ledger {
     }
 
     fn reading(&self) -> Reading {
-        let holders = self.by_party().into_iter();
+        let holders = self.by_party();
+        // Each party shows its part of the shared bodies, so that the sum is what is used.
+        let sum = holders.values().sum::<usize>() as u128;
+        let holders = holders
+            .into_iter()
+            .map(|(party, bytes)| (party, (bytes as u128 * self.used as u128 / sum) as usize));
         Reading {
             limit: Limit {
                 name: "memory_queue_bytes",
@@ -114,7 +167,8 @@ impl Ledger {
             && let Some(id) = self.largest()
             && let Some(balance) = self.balances.remove(&id)
         {
-            self.used -= balance.bytes;
+            let still_held = balance.bodies.0.into_keys().filter(|id| !self.bodies.remove(*id));
+            self.used -= balance.bytes - still_held.map(|(_, size)| size).sum::<usize>();
             self.evictions += 1;
             balance.eviction.cancel();
         }
@@ -122,16 +176,33 @@ impl Ledger {
 }
 
 impl MailAccount {
-    /// Counts a message. Returns `None` if the account is evicted, now or earlier.
-    pub fn charge(&self, bytes: usize) -> Option<MailCharge> {
-        let mut ledger = self.0.ledger.lock();
-        ledger.balances.get_mut(&self.0.id)?.bytes += bytes;
-        ledger.used += bytes;
+    /// Counts a message of `bytes` with its body. Returns `None` if the account is evicted, now or
+    /// earlier.
+    pub fn charge(&self, bytes: usize, body: &Bytes) -> Option<MailCharge> {
+        let body = (body.len() >= SHARED_BYTES).then(|| body.clone());
+        let (ledger, bytes) = (
+            &mut *self.0.ledger.lock(),
+            bytes - body.as_ref().map_or(0, Bytes::len),
+        );
+        let balance = ledger.balances.get_mut(&self.0.id)?;
+        let new = body.as_ref().map(id_of).filter(|id| balance.bodies.add(*id));
+        balance.bytes += bytes + new.map_or(0, |(_, size)| size);
+        ledger.used += bytes
+            + new
+                .filter(|id| ledger.bodies.add(*id))
+                .map_or(0, |(_, size)| size);
         ledger.make_room();
         ledger.balances.contains_key(&self.0.id).then(|| MailCharge {
             account: Arc::clone(&self.0),
             bytes,
+            body,
         })
+    }
+
+    /// True while the queues of all connections use less than half their memory.
+    pub fn has_spare_memory(&self) -> bool {
+        let ledger = self.0.ledger.lock();
+        ledger.used < ledger.capacity / 2
     }
 
     /// Waits until the connection must drop its queues and close. Cancel-safe.
@@ -149,10 +220,18 @@ impl MailAccount {
 
 impl Drop for MailCharge {
     fn drop(&mut self) {
-        let mut ledger = self.account.ledger.lock();
+        let ledger = &mut *self.account.ledger.lock();
         if let Some(balance) = ledger.balances.get_mut(&self.account.id) {
-            balance.bytes -= self.bytes;
-            ledger.used -= self.bytes;
+            let old = self
+                .body
+                .as_ref()
+                .map(id_of)
+                .filter(|id| balance.bodies.remove(*id));
+            balance.bytes -= self.bytes + old.map_or(0, |(_, size)| size);
+            ledger.used -= self.bytes
+                + old
+                    .filter(|id| ledger.bodies.remove(*id))
+                    .map_or(0, |(_, size)| size);
         }
     }
 }
@@ -170,16 +249,31 @@ mod tests {
     use super::*;
 
     #[test]
+    fn broadcast_counts_once_until_its_last_holder_is_gone() {
+        let accounts = Accounts::new(&Resources::default(), 3000);
+        let (all, body) = (
+            [0; 3].map(|_| accounts.open(Party::Brokers)),
+            Bytes::from(vec![0; 2000]),
+        );
+        let charges = [0, 0, 1, 2].map(|at: usize| all[at].charge(2010, &body).unwrap());
+        assert_eq!(accounts.0.lock().used, 2040);
+        assert!(all[0].charge(2010, &vec![0; 2000].into()).is_none());
+        assert_eq!(accounts.0.lock().used, 2020);
+        drop(charges);
+        assert_eq!(accounts.0.lock().used, 0);
+    }
+
+    #[test]
     fn overflow_evicts_the_largest_connection_of_the_largest_party() {
         let accounts = Accounts::new(&Resources::default(), 100);
         let all = ["ada", "ada", "bob"].map(|name| accounts.open(Party::User(name.parse().unwrap())));
-        let charges =
-            [(0, 25), (1, 35), (2, 45)].map(|(at, bytes): (usize, usize)| all[at].charge(bytes).unwrap());
+        let charges = [(0, 25), (1, 35), (2, 45)]
+            .map(|(at, bytes): (usize, usize)| all[at].charge(bytes, &Bytes::new()).unwrap());
         assert_eq!(
             all.each_ref().map(|one| one.evicted().now_or_never().is_some()),
             [false, true, false]
         );
-        assert!(all[1].charge(1).is_none() && all[2].charge(31).is_none());
+        assert!(all[1].charge(1, &Bytes::new()).is_none() && all[2].charge(31, &Bytes::new()).is_none());
         drop((all, charges));
         let ledger = accounts.0.lock();
         assert_eq!((ledger.used, ledger.balances.len(), ledger.evictions), (0, 0, 2));
