@@ -2,10 +2,12 @@
 //!
 //! The body is the value, and the routing key is the key. The last header has the properties as
 //! they came, so a delivery encodes no table. Simple headers are stored once more as text, for the
-//! readers of other protocols.
+//! readers of other protocols. If such a reader changes them in a copy, its values are delivered.
 //!
 //! A record of another protocol comes from the default exchange, with all its headers. Its routing
 //! key is its key, else its subject, else the name of its queue.
+
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
@@ -13,7 +15,7 @@ use crate::frame::Content;
 use crate::limits::{MAX_NAME_BYTES, MAX_PLAIN_HEADERS};
 use crate::message::{Message, ttl_ms};
 use crate::properties::Properties;
-use crate::table::Value;
+use crate::table::{Table, Value};
 
 pub const PROPERTIES_HEADER: &str = "amqp.properties";
 /// It is left out for the default exchange.
@@ -26,6 +28,13 @@ pub const EXPIRES_AT_HEADER: &str = "tidelog.expires-at";
 pub const TRAIL_HEADER: &str = "__dlq.errors.trail";
 /// Only brokers give a record such headers.
 const RESERVED_PREFIXES: [&str; 2] = ["amqp.", "__dlq."];
+/// Brokers set or rename these, so a difference from the properties is no reader's change.
+const BROKERS_HEADERS: [&str; 4] = [
+    SUBJECT_HEADER,
+    PRIORITY_HEADER,
+    EXPIRES_AT_HEADER,
+    "tidelog.deliver-at",
+];
 const PERSISTENT: u8 = 2;
 
 pub type Header = (String, Option<Bytes>);
@@ -50,7 +59,10 @@ impl Record {
         let (key, properties) = (Bytes::from(routing_key), content.properties());
         let fields = properties.headers.unwrap_or_default().fields();
         let plain = fields.filter_map(|(name, value)| plain_header(&content.properties, name, value));
-        let mut headers: Vec<Header> = plain.take(MAX_PLAIN_HEADERS).collect();
+        let mut headers: Vec<Header> = plain
+            .take(MAX_PLAIN_HEADERS)
+            .map(|(name, value)| (name.to_owned(), value))
+            .collect();
         let mut set = |name: &str, value: Bytes| {
             headers.retain(|(own, _)| own != name);
             headers.push((name.to_owned(), Some(value)));
@@ -93,16 +105,22 @@ impl Record {
         let stored = stored.and_then(|(at, bytes)| Some((at, bytes, Properties::parse(bytes)?)));
         let exchange = name_in(EXCHANGE_HEADER).filter(|_| stored.is_some());
         let properties = match stored {
-            Some((at, bytes, _)) if at + 1 == self.headers.len() && odd_key.is_none() => bytes.clone(),
-            // A copy has gained headers, as in a dead-letter topic.
-            Some((at, _, properties)) => extended(&properties, &self.headers[at + 1..], odd_key),
+            Some((at, bytes, properties))
+                if odd_key.is_none() && self.is_unchanged(at, bytes, &properties) =>
+            {
+                bytes.clone()
+            }
+            Some((at, bytes, properties)) => {
+                let (kept, others) = self.compare(at, bytes, &properties);
+                extended(&properties, kept, others, odd_key)
+            }
             None => {
                 let properties = Properties {
                     delivery_mode: Some(PERSISTENT),
                     priority: name_in(PRIORITY_HEADER).and_then(|text| text.parse().ok()),
                     ..Properties::default()
                 };
-                extended(&properties, &self.headers, odd_key)
+                extended(&properties, Table::default(), &self.headers, odd_key)
             }
         };
         let trail = self
@@ -122,6 +140,43 @@ impl Record {
         }
     }
 
+    /// True if the headers are still those of the properties, which stand at `at`.
+    fn is_unchanged(&self, at: usize, bytes: &Bytes, properties: &Properties<'_>) -> bool {
+        let fields = properties.headers.unwrap_or_default().fields();
+        let plain = fields.filter_map(|(name, value)| plain_header(bytes, name, value));
+        let mut first = plain.take(MAX_PLAIN_HEADERS).filter(|(name, _)| is_readers(name));
+        let mut present = self.headers.iter().filter(|(name, _)| is_readers(name));
+        at + 1 == self.headers.len()
+            && first.all(|(name, value)| present.next().is_some_and(|own| own.0 == name && own.1 == value))
+            && present.next().is_none()
+    }
+
+    /// Returns the fields of the properties that still hold, and the new or changed headers.
+    fn compare(&self, at: usize, bytes: &Bytes, properties: &Properties<'_>) -> (Table, Vec<&Header>) {
+        let candidates = self
+            .headers
+            .iter()
+            .enumerate()
+            .filter(|(index, (name, _))| is_readers(name) || (*index > at && name != EXCHANGE_HEADER));
+        // The last of two headers with one name counts.
+        let mut others: BTreeMap<&[u8], _> = candidates
+            .map(|(index, own)| (own.0.as_bytes(), (index, own)))
+            .collect();
+        let mut count = 0;
+        let kept = properties.headers.unwrap_or_default().filtered(|name, value| {
+            let first = plain_header(bytes, name, value).filter(|_| count < MAX_PLAIN_HEADERS);
+            count += usize::from(first.is_some());
+            match (others.get(name), first) {
+                (Some((_, own)), Some((_, value))) if own.1 == value => others.remove(name).is_some(),
+                (Some(_), _) => false,
+                (None, first) => first.is_none_or(|(name, _)| !is_readers(name)),
+            }
+        });
+        let mut others: Vec<_> = others.into_values().collect();
+        others.sort_unstable_by_key(|(index, _)| *index);
+        (kept, others.into_iter().map(|(_, own)| own).collect())
+    }
+
     /// Returns the index and the value of the last header with this name.
     fn find(&self, name: &str) -> Option<(usize, &Bytes)> {
         let at = self.headers.iter().rposition(|(own, _)| own == name)?;
@@ -129,12 +184,22 @@ impl Record {
     }
 }
 
+fn is_reserved(name: &str) -> bool {
+    RESERVED_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
+}
+
+/// True if only a reader that copies a record changes this header.
+fn is_readers(name: &str) -> bool {
+    !is_reserved(name) && !BROKERS_HEADERS.contains(&name)
+}
+
 /// `value` must borrow from `properties`.
-fn plain_header(properties: &Bytes, name: &[u8], value: Value<'_>) -> Option<Header> {
-    let name = str::from_utf8(name).ok()?;
-    if RESERVED_PREFIXES.iter().any(|prefix| name.starts_with(prefix)) {
-        return None;
-    }
+fn plain_header<'a>(
+    properties: &Bytes,
+    name: &'a [u8],
+    value: Value<'_>,
+) -> Option<(&'a str, Option<Bytes>)> {
+    let name = str::from_utf8(name).ok().filter(|name| !is_reserved(name))?;
     let value = match value {
         Value::Text(bytes) | Value::Binary(bytes) => Some(properties.slice_ref(bytes)),
         Value::Bool(value) => Some(value.to_string().into()),
@@ -146,7 +211,7 @@ fn plain_header(properties: &Bytes, name: &[u8], value: Value<'_>) -> Option<Hea
         Value::Void => None,
         Value::Array(_) | Value::Table(_) => return None,
     };
-    Some((name.to_owned(), value))
+    Some((name, value))
 }
 
 fn as_name(bytes: &[u8]) -> Option<&str> {
@@ -155,11 +220,15 @@ fn as_name(bytes: &[u8]) -> Option<&str> {
         .filter(|text| text.len() <= MAX_NAME_BYTES)
 }
 
-/// Encodes properties with a record's headers, and a key that needs a header.
-fn extended(properties: &Properties<'_>, headers: &[Header], key: Option<&[u8]>) -> Bytes {
-    let mut table = properties.headers.unwrap_or_default().without(&[]);
+/// Encodes properties with a table, a record's headers, and a key that needs a header.
+fn extended<'a>(
+    properties: &Properties<'_>,
+    mut table: Table,
+    headers: impl IntoIterator<Item = &'a Header>,
+    key: Option<&'a [u8]>,
+) -> Bytes {
     let headers = headers
-        .iter()
+        .into_iter()
         .map(|(name, value)| (name.as_str(), value.as_deref()));
     for (name, value) in headers.chain(key.map(|key| (KEY_HEADER, Some(key)))) {
         let value = match value {
@@ -233,6 +302,26 @@ mod tests {
         let headers = content.properties().headers.unwrap();
         assert_eq!(headers.get("tries"), Some(Value::Integer(3)));
         assert_eq!(headers.get("later"), Some(Value::from("yes")));
+    }
+
+    #[test]
+    fn headers_that_a_copy_has_changed_or_lost_are_delivered_so() {
+        let delivered = |change: fn(&mut Vec<Header>)| {
+            let mut record = Record::of(message(), 0);
+            change(&mut record.headers);
+            let content = record.into_message("jobs").content;
+            content
+                .properties()
+                .headers
+                .unwrap()
+                .without(&[EXCHANGE_HEADER, "__dlq.errors.ids"])
+        };
+        let changed = Table::from_iter([("tries", Value::from("4"))]);
+        assert_eq!(delivered(|all| all[0] = header("tries", b"4")), changed);
+        assert_eq!(delivered(|all| all.push(header("tries", b"4"))), changed);
+        assert_eq!(delivered(|all| drop(all.remove(0))), Table::default());
+        let extended = Table::from_iter([("tries", Value::Integer(3)), ("first", "yes".into())]);
+        assert_eq!(delivered(|all| all.insert(0, header("first", b"yes"))), extended);
     }
 
     #[test]

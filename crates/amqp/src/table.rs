@@ -140,9 +140,14 @@ impl<'a> TableRef<'a> {
 
     /// Returns a copy that lacks the fields with these names.
     pub fn without(self, names: &[&str]) -> Table {
+        self.filtered(|own, _| !names.iter().any(|name| name.as_bytes() == own))
+    }
+
+    /// Returns a copy with the fields that pass a test, in their encodings.
+    pub fn filtered(self, mut keeps: impl FnMut(&'a [u8], Value<'a>) -> bool) -> Table {
         let mut kept = Vec::with_capacity(self.0.len());
-        for (own, _, bytes) in self.encoded_fields() {
-            if !names.iter().any(|name| name.as_bytes() == own) {
+        for (own, value, bytes) in self.encoded_fields() {
+            if keeps(own, value) {
                 kept.put_slice(bytes);
             }
         }
