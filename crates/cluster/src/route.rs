@@ -75,6 +75,8 @@ impl Route {
 pub struct StoredTarget {
     pub queue: Arc<QueueImage>,
     pub topic: Arc<TopicImage>,
+    /// True if a binding leads to the queue, and the publisher has not named it.
+    pub is_bound: bool,
 }
 
 impl StoredTarget {
@@ -92,6 +94,7 @@ impl StoredTarget {
                     return Ok(Self {
                         queue: Arc::clone(queue),
                         topic,
+                        is_bound: false,
                     });
                 }
                 None => ("its topic is deleted", "restore the topic, or delete the queue"),
@@ -367,10 +370,14 @@ impl<'a> Walk<'a> {
         queues.sort_unstable();
         queues.dedup();
         // A bound queue without its topic counts as deleted, or it would stop all the others.
+        // From level 6 on, such a topic cannot be restored.
         let bound = queues
             .iter()
             .filter_map(|id| StoredTarget::of(image, image.queues.get(id)?).ok());
-        route.stored.extend(bound);
+        route.stored.extend(bound.map(|target| StoredTarget {
+            is_bound: true,
+            ..target
+        }));
         route
             .stored
             .sort_unstable_by_key(|target| (target.topic.id, target.queue.id));

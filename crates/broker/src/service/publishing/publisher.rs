@@ -126,6 +126,11 @@ impl Publisher {
         let (message, completion) = Message::new(record, room, route.stored.len() + owners.len());
         for target in &route.stored {
             let target = route.taker(target, |queue| passes_filter(queue, &message.record));
+            // A subscriber's filter narrows its binding, and is no concern of the publisher.
+            if target.is_bound && !passes_filter(&target.queue, &message.record) {
+                message.settle(context, Destination::Topic(target.topic.id), &Verdict::NoQueue);
+                continue;
+            }
             match stored::copy_for(context, (&message, size_bytes), target) {
                 Ok((partition, copy)) => {
                     self.0

@@ -44,7 +44,7 @@ pub(super) struct StoredCopy {
 pub(super) fn copy_for(
     context: &Context,
     (message, size_bytes): (&Arc<Message>, usize),
-    StoredTarget { queue, topic }: &StoredTarget,
+    StoredTarget { queue, topic, .. }: &StoredTarget,
 ) -> Result<(TopicIdPartition, NewMessage<StoredCopy>), Refusal> {
     let record = &message.record;
     let max_bytes = (topic.configs.max_message_bytes() as usize).saturating_sub(HEADER_BYTES);

@@ -47,7 +47,7 @@ fn declaration(number: u32, auto_delete: bool, pairs: &[(&str, Value)]) -> Creat
         queue_id: QueueId::from_slice(&uuid(number)).unwrap(),
         name: vhost.queue(&name),
         topics: Vec::new(),
-        configs: declaration.configs(crate::FeatureLevel::NEWEST),
+        configs: declaration.configs(FeatureLevel::NEWEST),
         follows_members: false,
         extras: NewExtras {
             topic: Some(Box::new(CreateTopic {
@@ -191,7 +191,7 @@ fn queue_with_dead_letters_keeps_only_its_topic_until_the_same_ending_is_finishe
     };
     let first = end(&mut log);
     assert_eq!(log.attach(1, queue, false), Err(Fault::NotFound));
-    step(&mut log, EndStep::Revive(first, tidelog_types::LeaderEpoch(0)));
+    step(&mut log, EndStep::Revive(first, LeaderEpoch(0)));
     let second = end(&mut log);
     step(&mut log, EndStep::Finish(first));
     log.apply(Command::DeleteQueue(queue)).unwrap();
@@ -201,11 +201,25 @@ fn queue_with_dead_letters_keeps_only_its_topic_until_the_same_ending_is_finishe
 }
 
 #[test]
+fn topic_of_a_bound_queue_goes_only_with_its_queue_or_for_good() {
+    let (mut log, queue, _) = chain();
+    let delete = DeleteTopic {
+        topic_id: topic_id(1),
+        now_ms: 0,
+        at_once: false,
+    };
+    assert_eq!(log.code(Command::DeleteTopic(delete)), ErrorCode::PolicyViolation);
+    log.apply(Command::EndQueues(vec![(queue, EndStep::Begin(0))]))
+        .unwrap();
+    assert!(log.image.deleted_topic(topic_id(1)).is_some() && log.image.queues.is_empty());
+}
+
+#[test]
 fn end_of_an_incarnation_removes_all_that_it_owned() {
     let ends = ["fence", "register", "recover"].map(|end| [(end, 5), (end, 6)]);
     for (end, level) in ends.concat() {
         let (mut log, ..) = chain();
-        log.image.feature_level = crate::FeatureLevel(level);
+        log.image.feature_level = FeatureLevel(level);
         log.edit(1, Edit::Claim(log.memory(1), "mine".parse().unwrap()))
             .unwrap();
         log.bind(binding("a", "", Destination::Memory(log.memory(2))));
