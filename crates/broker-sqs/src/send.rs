@@ -2,6 +2,7 @@
 
 use tidelog_broker::service::access::Operation;
 use tidelog_broker::service::queues::QueueRecord;
+use tidelog_broker::service::queues::send::IdCheck;
 use tidelog_share::scan::DELIVER_AT_HEADER;
 use tidelog_sqs::Error;
 use tidelog_sqs::attributes::{Attribute, Value};
@@ -53,7 +54,12 @@ pub(crate) async fn send(
             Ok(checksums)
         }));
     }
-    let stored = call.queues().send(&call.caller, queue.name(), records, is_fifo);
+    let ids = if is_fifo {
+        IdCheck::Always
+    } else {
+        IdCheck::IfPresent
+    };
+    let stored = call.queues().send(&call.caller, queue.name(), records, ids);
     let mut stored = stored.await.map_err(refused)?.into_iter();
     let results = checksums.into_iter().map(|checksums| {
         let checksums = checksums?;

@@ -43,6 +43,7 @@ pub struct Route {
     pub sharers: Vec<StoredTarget>,
     /// Each queue occurs once. Only its broker knows whether it still exists.
     pub memory: Vec<MemoryQueueId>,
+    pub origin: Origin,
     /// The work that was done, up to [`MAX_STEPS`].
     pub steps: usize,
 }
@@ -119,8 +120,9 @@ pub enum Need<'a> {
 /// Refuses a publisher that lacks a right.
 pub type Rights<'a> = &'a dyn Fn(Need<'_>) -> Result<(), Refusal>;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Origin {
+    #[default]
     Client,
     /// A dead letter may enter an internal exchange, and has no route if its exchange is missing.
     DeadLetter,
@@ -135,7 +137,7 @@ pub fn route(
     rights: Rights<'_>,
 ) -> Result<Route, Refusal> {
     if envelope.exchange.is_empty() {
-        let mut walk = Walk::new(image, envelope);
+        let mut walk = Walk::new(image, envelope, origin);
         walk.visit_default(vhost, rights)?;
         return walk.finish();
     }
@@ -146,7 +148,7 @@ pub fn route(
             check_entry(image, vhost, &first)?;
         }
     }
-    let (mut walk, mut visited) = (Walk::new(image, envelope), BTreeSet::new());
+    let (mut walk, mut visited) = (Walk::new(image, envelope, origin), BTreeSet::new());
     walk.visit(&first, vhost, rights)?;
     while let Some(next) = walk.exchanges.pop() {
         if *next != first && visited.insert(next) {
@@ -248,7 +250,7 @@ struct Walk<'a> {
 }
 
 impl<'a> Walk<'a> {
-    fn new(image: &'a ClusterImage, envelope: Envelope<'a>) -> Self {
+    fn new(image: &'a ClusterImage, envelope: Envelope<'a>, origin: Origin) -> Self {
         Self {
             image,
             envelope,
@@ -256,7 +258,10 @@ impl<'a> Walk<'a> {
             exchanges: Vec::new(),
             queues: Vec::new(),
             has_match: false,
-            route: Route::default(),
+            route: Route {
+                origin,
+                ..Route::default()
+            },
         }
     }
 

@@ -6,6 +6,8 @@
 //! 3. A message that the topic refuses fails alone. Its batch is split.
 //! 4. A message for a queue that limits its length waits until all earlier ones are stored and the
 //!    queue is counted. It is refused only by a count that began after its arrival.
+//! 5. The leader may leave out a message whose id it checks, so those have no sequence. Their id
+//!    makes a repetition safe, and their batches go one at a time to keep the order.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -36,6 +38,8 @@ pub struct NewMessage<M> {
     pub batch_bytes: usize,
     /// The queue that must have room for the message.
     pub limit: Option<QueueId>,
+    /// True if the leader checks its id. All messages of a batch agree in that.
+    pub has_id: bool,
 }
 
 /// An action that the driver must perform.
@@ -65,6 +69,9 @@ struct OpenBatch<M> {
 #[derive(Debug)]
 pub struct Outbox<M> {
     queue: SendQueue<Refusal>,
+    /// True while `queue` is the one for messages with ids. The other one is empty.
+    sends_ids: bool,
+    other_queue: SendQueue<Refusal>,
     /// The messages without a batch, each with its deadline.
     waiting: VecDeque<(NewMessage<M>, Duration)>,
     waiting_bytes: usize,
@@ -86,6 +93,14 @@ impl<M> Default for Outbox<M> {
         };
         Self {
             queue: SendQueue::new(settings, None),
+            sends_ids: false,
+            other_queue: SendQueue::new(
+                SendQueueSettings {
+                    idempotent: false,
+                    max_in_flight: 1,
+                },
+                None,
+            ),
             waiting: VecDeque::new(),
             waiting_bytes: 0,
             batches: BTreeMap::new(),
@@ -123,6 +138,7 @@ impl<M: Clone> Outbox<M> {
     /// Answers [`Step::Identify`]. After an error, the step is repeated at once.
     pub fn set_identity(&mut self, identity: Result<Identity, Refusal>) {
         match identity {
+            Ok(identity) if self.sends_ids => self.other_queue.set_identity(identity),
             Ok(identity) => self.queue.set_identity(identity),
             Err(error) => {
                 self.queue.note_error(&error);
@@ -210,13 +226,20 @@ impl<M: Clone> Outbox<M> {
             }
             return false;
         }
+        if first.has_id != self.sends_ids {
+            if self.queue.is_empty() {
+                std::mem::swap(&mut self.queue, &mut self.other_queue);
+                self.sends_ids = first.has_id;
+            }
+            return first.has_id == self.sends_ids;
+        }
         if self.batches.len() >= MAX_PARTIAL_BATCHES && self.waiting_bytes < batch_bytes {
             return false;
         }
         let mut bytes = 0;
         let fitting = self.waiting.iter().take_while(|(new, _)| {
             bytes += new.size_bytes;
-            bytes <= batch_bytes && new.limit.is_none()
+            bytes <= batch_bytes && new.limit.is_none() && new.has_id == self.sends_ids
         });
         let count = fitting.count().max(1);
         let messages = self.take(count);

@@ -24,6 +24,7 @@ impl Rig {
         for message in 0..count {
             rig.outbox.push(
                 NewMessage {
+                    has_id: false,
                     message,
                     size_bytes: 1,
                     batch_bytes: 4,
@@ -49,8 +50,7 @@ impl Rig {
                         stamp,
                         messages,
                     } => {
-                        let result =
-                            check(&messages).map_or_else(|| self.append(stamp.unwrap(), &messages), Err);
+                        let result = check(&messages).map_or_else(|| self.store(stamp, &messages), Err);
                         self.outbox.attempt_ended(batch, result, self.now);
                     }
                     Step::Report(messages, verdict) => {
@@ -67,6 +67,18 @@ impl Rig {
                 }
             }
         }
+    }
+
+    /// Without a stamp, each message is its own id.
+    fn store(&mut self, stamp: Option<ProducerStamp>, messages: &[u32]) -> Result<(), Refusal> {
+        if let Some(stamp) = stamp {
+            return self.append(stamp, messages);
+        }
+        if self.log.contains(&messages[0]) {
+            return Ok(());
+        }
+        self.log.extend(messages);
+        Err(Refusal::new(ErrorCode::RequestTimedOut, "lost").with_unknown_outcome())
     }
 
     fn append(&mut self, stamp: ProducerStamp, messages: &[u32]) -> Result<(), Refusal> {
@@ -149,4 +161,19 @@ fn limited_queue_takes_exactly_its_room() {
     rig.run(1, |_| None);
     assert_eq!(rig.log, [0, 1, 2]);
     assert_eq!(rig.with_verdict(&Verdict::Full), [3, 4]);
+}
+
+#[test]
+fn messages_with_ids_keep_their_order_among_others_and_use_no_sequence() {
+    let mut rig = Rig::with(12, None);
+    rig.outbox
+        .waiting
+        .range_mut(2..9)
+        .for_each(|(new, _)| new.has_id = true);
+    rig.run(10, |_| None);
+    assert_eq!((rig.log, rig.stamps.len(), rig.epoch), ((0..12).collect(), 2, 1));
+    assert_eq!(
+        rig.verdicts.into_values().collect::<Vec<_>>(),
+        vec![Verdict::Taken; 12]
+    );
 }

@@ -70,6 +70,7 @@ impl Publisher {
                 idempotent: false,
             });
             let new = NewMessage {
+                has_id: false,
                 message: (id, value),
                 size_bytes: 1,
                 batch_bytes: context.config.amqp().batch_messages,

@@ -131,7 +131,7 @@ impl Publisher {
                 message.settle(context, Destination::Topic(target.topic.id), &Verdict::NoQueue);
                 continue;
             }
-            match stored::copy_for(context, (&message, size_bytes), target) {
+            match stored::copy_for(context, (&message, size_bytes), target, route.origin) {
                 Ok((partition, copy)) => {
                     self.0
                         .partitions

@@ -8,7 +8,7 @@ use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 use tidelog_cluster::image::ClusterImage;
 use tidelog_cluster::queue::{Overflow, QueueImage};
-use tidelog_cluster::route::StoredTarget;
+use tidelog_cluster::route::{Origin, StoredTarget};
 use tidelog_fair::Party;
 use tidelog_producer::outbox::{NewMessage, Step};
 use tidelog_producer::{BatchId, Identity, Outbox, Verdict};
@@ -22,6 +22,7 @@ use super::context::Context;
 use super::lanes::{IDLE, Lane};
 use super::message::{Destination, Message};
 use crate::coordinator::until_leader_changes;
+use crate::service::queues::send::checked_id;
 use crate::share::dead_letters::{check_filter, too_large};
 use crate::share::turns::{Turn, Turns};
 use crate::validator::INLINE_BYTES;
@@ -37,6 +38,7 @@ pub(super) struct StoredCopy {
     message: Arc<Message>,
     queue: QueueId,
     size_bytes: usize,
+    has_id: bool,
 }
 
 /// Returns a message's copy for a queue with its partition, unless the queue could never get it.
@@ -45,6 +47,7 @@ pub(super) fn copy_for(
     context: &Context,
     (message, size_bytes): (&Arc<Message>, usize),
     StoredTarget { queue, topic, .. }: &StoredTarget,
+    origin: Origin,
 ) -> Result<(TopicIdPartition, NewMessage<StoredCopy>), Refusal> {
     let record = &message.record;
     let max_bytes = (topic.configs.max_message_bytes() as usize).saturating_sub(HEADER_BYTES);
@@ -58,10 +61,14 @@ pub(super) fn copy_for(
         // One partition for each broker keeps its clients' order.
         _ => PartitionIndex(context.metadata.broker().get() % count),
     };
+    // A dead letter may return to a queue that knows its id, and is no duplicate there.
+    let has_id = origin == Origin::Client && checked_id(topic, record).is_some();
     let new = NewMessage {
+        has_id,
         message: StoredCopy {
             message: Arc::clone(message),
             queue: queue.id,
+            has_id,
             size_bytes,
         },
         size_bytes,
@@ -194,6 +201,7 @@ impl Driver {
     ) -> Result<(), Refusal> {
         turn.wait().await;
         let party = self.party(&copies)?;
+        let has_ids = copies.iter().any(|copy| copy.has_id);
         let size_bytes = HEADER_BYTES + copies.iter().map(|copy| copy.size_bytes).sum::<usize>();
         let _memory = self.context.batches.take(&party, size_bytes).await;
         let building = async move { build(&copies, size_bytes, stamp) };
@@ -205,7 +213,7 @@ impl Driver {
         // The next attempt runs in this task, and so only once this batch is on its way.
         drop(turn);
         let (metrics, began, size_bytes) = (&self.context.metrics, Instant::now(), batch.bytes().len());
-        let result = self.send(batch).await;
+        let result = self.send(batch, has_ids).await;
         if result.is_ok() {
             metrics.produced_batches.inc();
             metrics.produced_bytes.inc_by(size_bytes as u64);
@@ -235,7 +243,7 @@ impl Driver {
         )
     }
 
-    async fn send(&self, batch: Batch) -> Result<(), Refusal> {
+    async fn send(&self, batch: Batch, has_ids: bool) -> Result<(), Refusal> {
         let (leaders, partition) = (self.context.queues.partition_leaders(), self.partition);
         let leader_in = |image: &ClusterImage| {
             image
@@ -245,13 +253,20 @@ impl Driver {
         let mut images = self.context.metadata.subscribe();
         let leader = leader_in(&images.borrow_and_update());
         let has_changed = |image: &ClusterImage| leader_in(image) != leader;
-        let result = until_leader_changes(images, has_changed, leaders.publish(partition, batch)).await;
+        let sending = async {
+            if has_ids {
+                leaders.publish_once(partition, batch).await.map(drop)
+            } else {
+                leaders.publish(partition, batch).await.map(drop)
+            }
+        };
+        let result = until_leader_changes(images, has_changed, sending).await;
         match result {
             // The stream broke, perhaps behind the batch.
             Some(Err(error)) if error.code == ErrorCode::CoordinatorNotAvailable => {
                 Err(error.with_unknown_outcome())
             }
-            Some(result) => result.map(drop),
+            Some(result) => result,
             None => {
                 let text = "the partition's leader changed before it answered";
                 Err(Refusal::new(ErrorCode::NotLeaderOrFollower, text).with_unknown_outcome())

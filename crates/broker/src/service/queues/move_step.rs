@@ -13,6 +13,7 @@ use tidelog_share::moves::{ReturningLetter, prefer_copies};
 use tidelog_types::{GroupId, Refusal};
 
 use super::originals::Original;
+use super::send::IdCheck;
 use super::send::topic_for_sends;
 use super::{Origin, QueueRecord, QueueService, authorize_topics, invalid};
 use crate::service::Caller;
@@ -97,7 +98,10 @@ impl MoveStep<'_> {
         let mut records: Vec<_> = rest.iter().map(|item| item.record.clone()).collect();
         records.iter_mut().for_each(dead_letters::strip);
         // The destination may still remember the original's id, and would drop the copy.
-        let results = self.service.send(self.caller, name, records, false).await?;
+        let results = self
+            .service
+            .send(self.caller, name, records, IdCheck::Never)
+            .await?;
         for (item, result) in rest.into_iter().zip(results) {
             item.result = Some(result.map(drop));
         }

@@ -9,7 +9,8 @@ use tidelog_cluster::image::{ClusterImage, TopicImage};
 use tidelog_cluster::queue::QueueImage;
 use tidelog_record::Batch;
 use tidelog_types::{
-    ErrorCode, GroupId, LeaderEpoch, Offset, PartitionIndex, Refusal, TopicIdPartition, partition_for_key,
+    ErrorCode, GroupId, LeaderEpoch, Offset, PartitionIndex, Refusal, TopicIdPartition, message_id,
+    partition_for_key,
 };
 use tokio::time::{Instant, timeout};
 
@@ -25,6 +26,25 @@ const FILTER_ADVICE: &str = "set the headers that the filter needs, or produce t
 
 /// The place of a stored record, or the reason why it is not known to be stored.
 pub type SendResult = Result<(TopicIdPartition, Offset), Refusal>;
+
+/// The records whose message ids are checked. A duplicate gets the place of the first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum IdCheck {
+    Never,
+    /// Those that have one, if the topic has a window.
+    IfPresent,
+    Always,
+}
+
+/// Returns a record's message id, if its topic has a window for ids.
+pub(in crate::service) fn checked_id<'a>(topic: &TopicImage, record: &'a QueueRecord) -> Option<&'a [u8]> {
+    let id = message_id(
+        record
+            .header_pairs()
+            .map(|(name, value)| (name.as_bytes(), value)),
+    )?;
+    (!topic.configs.message_id_window().is_zero()).then_some(id)
+}
 
 /// Returns the topic to which a caller may send a queue's records.
 pub(super) fn topic_for_sends(
@@ -90,14 +110,14 @@ impl QueueService {
     }
 
     /// Appends records to a queue's topic, and returns a result for each once it is replicated.
-    /// Records of one key keep their order. With `deduplicates`, each needs a message id, and a
-    /// duplicate gets the place of the first. After a retriable error a record may be stored.
+    /// Records of one key keep their order, unless only some have ids to check. After a retriable
+    /// error a record may be stored.
     pub async fn send(
         &self,
         caller: &Caller,
         name: &GroupId,
         records: Vec<QueueRecord>,
-        deduplicates: bool,
+        ids: IdCheck,
     ) -> Result<Vec<SendResult>, Refusal> {
         let (image, queue) = self.find(caller, Operation::Describe, name)?;
         let topic = topic_for_sends(caller, &image, &queue)?;
@@ -110,18 +130,21 @@ impl QueueService {
         let (count, spare) = (topic.partitions.len() as u32, any_partition(&topic));
         let (mut results, mut by_partition) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
         for (index, record) in records.iter().enumerate() {
+            let id = checked_id(&topic, record).filter(|_| ids != IdCheck::Never);
             let partition = record
                 .key
-                .as_ref()
+                .as_deref()
+                .or(id)
                 .map_or(spare, |key| partition_for_key(key, count));
+            let way = (partition, id.is_some() || ids == IdCheck::Always);
             match dead_letters::check_filter(&queue, record, FILTER_ADVICE) {
-                Ok(()) => by_partition.entry(partition).or_default().push((index, record)),
+                Ok(()) => by_partition.entry(way).or_default().push((index, record)),
                 Err(error) => results.push((index, Err(error))),
             }
         }
         let sends = by_partition
             .iter()
-            .map(|(index, records)| self.send_to(&topic, *index, records, deduplicates));
+            .map(|(&(index, deduplicates), records)| self.send_to(&topic, index, records, deduplicates));
         results.extend(join_all(sends).await.into_iter().flatten());
         results.sort_by_key(|(index, _)| *index);
         Ok(results.into_iter().map(|(_, result)| result).collect())
