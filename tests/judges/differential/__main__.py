@@ -60,6 +60,7 @@ class Judge:
                 return
             self.aspects[finding.difference.aspect] += 1
             if self.aspects[finding.difference.aspect] <= self.args.shrink:
+                self.save(f"whole-{name}", finding)
                 short = await shrink(self.lockstep, finding)
                 finding = await self.confirm(short.program, short) or finding
             print(f"# {name}\n{finding}", flush=True)

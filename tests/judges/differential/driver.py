@@ -34,8 +34,8 @@ class Driver:
         self.client_count = self.message_count = 0
 
     async def __aenter__(self) -> Self:
-        for _ in self.addresses:
-            await self.connect()
+        for address in self.addresses:
+            await self.connect(address)
         self.sender = sender = await self.connections[-1].channel()
         await sender.call(sender.raw.confirm_delivery, sender.replies.put_nowait)
         sender.raw.add_on_return_callback(
@@ -166,7 +166,9 @@ class Driver:
     async def subscribe(self, step: steps.Subscribe) -> None:
         exchange = await self.exchange(step.exchange)
         for _ in range(step.count):
-            client = await self.client(SUBSCRIBERS, await self.connect())
+            # At one broker, the subscribers share its memory.
+            connection = await self.connect(self.addresses[0])
+            client = await self.client(SUBSCRIBERS, connection)
             call, raw = client.channel.call, client.channel.raw
             name = (await call(raw.queue_declare, "", exclusive=True)).queue
             await call(raw.queue_bind, name, exchange, self.prefix + step.key)
@@ -225,10 +227,8 @@ class Driver:
     def note(self, reply: str) -> None:
         self.outcome.replies.append(reply)
 
-    async def connect(self) -> Connection:
-        connection = Connection(
-            self.addresses[len(self.connections) % len(self.addresses)]
-        )
+    async def connect(self, address: str) -> Connection:
+        connection = Connection(address)
         self.connections.append(connection)
         await connection.reply()
         return connection

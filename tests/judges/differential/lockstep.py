@@ -19,8 +19,11 @@ from .topology import Topology
 QUIET_BEATS = 3
 PATIENCE_S = 4
 LETTER_S = 0.3
+
 # RabbitMQ must retry dead letters every second. A letter may miss one turn.
 RETRY_S = 2.2
+# Retried letters can trickle through a short queue for minutes.
+MAX_SETTLING_S = 45
 MAX_POLLS = 200
 
 
@@ -65,7 +68,9 @@ class Lockstep:
             run, races, done = Run(), Races(Topology(reference)), {}
             for index, step in self.comparable(program, races):
                 done[index], flow = step, races.flow(step)
-                expected = await self.lead(reference, step, flow)
+                if not (expected := await self.lead(reference, step, flow)):
+                    self.totals["runs in which RabbitMQ did not settle"] += 1
+                    break
                 if not (scope := races.scope(step, flow, expected)):
                     self.totals["runs ended by a race"] += 1
                     break
@@ -94,7 +99,7 @@ class Lockstep:
                     break
                 yield index, step
 
-    async def lead(self, driver: Driver, step: Step, flow: Flow) -> Outcome:
+    async def lead(self, driver: Driver, step: Step, flow: Flow) -> Outcome | None:
         """Performs a step at the reference, and waits until nothing changes there."""
         await driver.perform(step)
         pause_s = driver.pace * ttl_s(driver, step, flow)
@@ -102,13 +107,14 @@ class Lockstep:
             pause_s += RETRY_S
         await self.pulse.wait(1)
         progress = (await driver.observe()).progress()
-        for _ in range(MAX_POLLS):
+        deadline = time.monotonic() + MAX_SETTLING_S * driver.pace
+        while time.monotonic() < deadline:
             await asyncio.sleep(pause_s)
             await self.pulse.wait(QUIET_BEATS * driver.pace)
             before, progress = progress, (await driver.observe()).progress()
             if progress == before:
                 return driver.end_step()
-        raise TimeoutError(f"RabbitMQ does not settle after {steps.show(step)}")
+        return None
 
     async def follow(
         self, driver: Driver, expected: Outcome, scope: Scope

@@ -127,7 +127,9 @@ class Races:
                     self.send_letters(flow, queue, False)
         elif isinstance(step, steps.Settle | steps.Stop):
             self.give_up(flow, step)
-        flow.awaits_retry = bool(self.debtors)
+        # A retry can succeed only if its letter has a route, or gets one now.
+        reroutes = isinstance(step, steps.Declare | steps.Bind)
+        flow.awaits_retry = any(reroutes or now.letter_targets(q) for q in self.debtors)
         return flow
 
     def give_up(self, flow: Flow, step: steps.Settle | steps.Stop) -> None:
