@@ -23,10 +23,12 @@ pub enum DropReason {
     Circle,
     /// The dead letter of an exclusive queue could not be published.
     LetterFailed,
+    /// A message was confirmed while the broker of its exclusive queue was sick, and never arrived.
+    SickBroker,
 }
 
 impl DropReason {
-    pub const ALL: [Self; 14] = [
+    pub const ALL: [Self; 15] = [
         Self::Rejected,
         Self::Expired,
         Self::MaxLength,
@@ -41,6 +43,7 @@ impl DropReason {
         Self::TargetFull,
         Self::Circle,
         Self::LetterFailed,
+        Self::SickBroker,
     ];
 
     /// Returns the name in responses and metrics.
@@ -60,6 +63,7 @@ impl DropReason {
             Self::TargetFull => "target_full",
             Self::Circle => "circle",
             Self::LetterFailed => "letter_failed",
+            Self::SickBroker => "sick_broker",
         }
     }
 
@@ -82,6 +86,7 @@ impl DropReason {
                 "retention or a trim deleted them; to prevent this, add workers, set \
                  share.retention.hold=true, or raise retention.bytes"
             }
+            Self::SickBroker => "its sick broker did not take them; check that broker",
             Self::ListFull => "it had too many dead ones; redrive or discard those sooner",
             Self::NoRoute => "its dead-letter exchange had no queue for them; bind one",
             Self::TargetFull => "a queue of its dead-letter exchange was full; raise that queue's length",

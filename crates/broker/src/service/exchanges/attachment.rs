@@ -62,10 +62,12 @@ impl ExchangeService {
             is_detached: false,
             tenure: self.tenure()?,
         };
-        let attached = self
-            .commit(caller, request(caller, vhost, Edit::Attach(id, consumer)), rights)
+        let request = request(caller, vhost, Edit::Attach(id, consumer));
+        let index = self
+            .patiently(self.shared.committer.submit(caller, request, rights))
             .await;
-        attached.map_err(|refusal| naming_queue(refusal, vhost, name))?;
+        let index = index.map_err(|refusal| naming_queue(refusal, vhost, name))?;
+        self.patiently(self.shared.spread.wait_for_healthy(index)).await?;
         self.shared.presence.watch(id, sender);
         Ok(attachment)
     }
@@ -110,15 +112,20 @@ impl Attachment {
         let _ = states.wait_for(|state| *state == ConsumerState::Ended).await;
     }
 
-    /// Like a drop, but waits until every broker has the result, such as a deleted queue.
+    /// Like a drop, but waits for the result. Every broker then knows if the queue is deleted.
     /// `is_stopping` is true if the consumer ends because its broker does.
     pub async fn detach(mut self, is_stopping: bool) -> Result<(), Refusal> {
         if !self.begin_detach() {
             return Ok(());
         }
         let commit = self.service.shared.committer.owe(self.farewell(is_stopping));
-        self.service.settle(commit).await?;
-        self.service.shared.queues.await_end(self.queue.id).await;
+        let (service, shared) = (&self.service, &self.service.shared);
+        let index = service.patiently(commit.index()).await?;
+        service.patiently(shared.spread.wait_for_healthy(index)).await?;
+        if shared.queues.image().live_queue(self.queue.id).is_none() {
+            service.spread(index).await?;
+            shared.queues.await_end(self.queue.id).await;
+        }
         Ok(())
     }
 

@@ -1,5 +1,6 @@
 //! Asks the other brokers for what [`Spread`] must know. Waiting calls share the questions.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -50,6 +51,31 @@ impl SpreadWait {
             rounds.changed().await.map_err(|_| unconfirmed())?;
         }
         Ok(())
+    }
+
+    /// Like [`Self::wait`], for a change that no message's route depends on. A sick broker may
+    /// still lack it afterwards.
+    pub(super) async fn wait_for_healthy(&self, index: MetadataIndex) -> Result<(), Refusal> {
+        let mut images = self.metadata.subscribe();
+        let without_sick = async {
+            let image = images
+                .wait_for(|image| image.index >= index && image.sick_broker().is_some())
+                .await
+                .map(|image| Arc::clone(&image))
+                .map_err(|_| unconfirmed())?;
+            let lagging = self.known.lock().lagging(&image, index).into_iter();
+            join_all(
+                lagging
+                    .filter(|id| image.sickness(*id).is_none())
+                    .map(|id| self.ask(id, index)),
+            )
+            .await;
+            Ok(())
+        };
+        tokio::select! {
+            result = self.wait(index) => result,
+            result = Box::pin(without_sick) => result,
+        }
     }
 
     /// Asks for all waiting calls, so that one whose connection is stuck holds up no other.

@@ -1,13 +1,20 @@
 //! Takes messages to the memory queues of another broker. One parcel is under way at a time, which
 //! keeps their order. It needs no disk, so its round trip is short.
+//!
+//! The messages for a sick broker are confirmed before they arrive, so that one subscriber does not
+//! hold up its exchange. That broker either recovers and gets them, or loses its queues.
 
+use std::collections::VecDeque;
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tidelog_cluster::ids::BrokerIncarnation;
 use tidelog_cluster::image::ClusterImage;
+use tidelog_cluster::routing::MemoryQueueId;
 use tidelog_producer::outbox::timed_out;
 use tidelog_producer::{Verdict, backoff};
+use tidelog_share::DropReason;
 use tidelog_types::Refusal;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -21,15 +28,29 @@ use crate::share::calls::{Parcel, Reception};
 const PARCEL_BYTES: usize = 1024 * 1024;
 /// Time for the one attempt at a fenced broker. This broker may not know of its return yet.
 const FENCED_WAIT: Duration = Duration::from_millis(500);
+/// Time that a sick broker gets to answer before its messages are confirmed.
+const SICK_WAIT: Duration = Duration::from_millis(500);
 
 /// A message for some queues of one broker.
 pub(super) struct Mail {
     pub(super) message: Arc<Message>,
     pub(super) tokens: Vec<u128>,
     pub(super) deadline: Instant,
+    pub(super) is_confirmed: bool,
 }
 
 impl Mail {
+    fn settle(&mut self, context: &Context, owner: BrokerIncarnation, verdict: &Verdict) {
+        if !std::mem::replace(&mut self.is_confirmed, true) {
+            self.message.settle(context, Destination::Memory, verdict);
+        } else if let (Verdict::Full | Verdict::Failed(_), Some(&token)) = (verdict, self.tokens.first()) {
+            context
+                .queues
+                .losses()
+                .note(&MemoryQueueId { owner, token }.name(), DropReason::SickBroker, 1);
+        }
+    }
+
     /// Counts each copy, because the receiver makes them all without a pause.
     fn size_bytes(&self) -> usize {
         self.message.record.size_bytes() * self.tokens.len()
@@ -45,41 +66,74 @@ pub(super) const fn verdict_of(reception: Reception) -> Verdict {
 }
 
 pub(super) async fn run(context: Arc<Context>, mut lane: Lane<BrokerIncarnation, Mail>) {
-    let mut last_error: Option<Refusal> = None;
+    let (owner, mut waiting, mut last_error) = (lane.key, VecDeque::<Mail>::new(), None::<Refusal>);
     loop {
-        let Ok(Some(first)) = timeout(IDLE, lane.items.recv()).await else {
+        if waiting.is_empty() {
+            waiting.extend(timeout(IDLE, lane.items.recv()).await.ok().flatten());
+        }
+        waiting.extend(std::iter::from_fn(|| lane.items.try_recv().ok()));
+        while let Some(mut late) =
+            waiting.pop_front_if(|one| last_error.is_some() && one.deadline <= Instant::now())
+        {
+            late.settle(&context, owner, &timed_out(last_error.clone()));
+        }
+        let mut bytes = 0;
+        let count = waiting
+            .iter()
+            .take_while(|one| {
+                let has_room = bytes < PARCEL_BYTES;
+                bytes += one.size_bytes();
+                has_room
+            })
+            .count();
+        if count == 0 {
             if lane.try_close() {
                 return;
             }
             continue;
-        };
-        if last_error.is_some() && first.deadline <= Instant::now() {
-            first
-                .message
-                .settle(&context, Destination::Memory, &timed_out(last_error.clone()));
-            continue;
         }
-        let (mut bytes, mut deadline, mut all) = (first.size_bytes(), first.deadline, vec![first]);
-        while bytes < PARCEL_BYTES
-            && let Ok(next) = lane.items.try_recv()
-        {
-            (bytes, deadline) = (bytes + next.size_bytes(), next.deadline);
-            all.push(next);
-        }
-        let mail = all
-            .iter()
+        let mail = waiting
+            .range(..count)
             .map(|one| (one.tokens.clone(), Some(one.message.record.clone())))
             .collect();
-        let result = deliver(&context, context.parcel(lane.key, mail), deadline).await;
-        for (index, one) in all.into_iter().enumerate() {
+        let delivery = deliver(&context, context.parcel(owner, mail), waiting[count - 1].deadline);
+        let result = tokio::select! {
+            result = delivery => result,
+            Some(never) = confirm_while_sick(&context, &mut lane, &mut waiting) => match never {},
+        };
+        for (index, mut one) in waiting.drain(..count).enumerate() {
             let verdict = match &result {
                 Ok(receptions) => verdict_of(receptions[index]),
                 Err(error) if error.code.is_retriable() => timed_out(Some(error.clone())),
                 Err(error) => Verdict::Failed(error.clone()),
             };
-            one.message.settle(&context, Destination::Memory, &verdict);
+            one.settle(&context, owner, &verdict);
         }
         last_error = result.err();
+    }
+}
+
+/// Confirms the waiting messages and all further ones, once a sick broker is late. They keep their
+/// memory. Returns only if this broker stops.
+async fn confirm_while_sick(
+    context: &Context,
+    lane: &mut Lane<BrokerIncarnation, Mail>,
+    waiting: &mut VecDeque<Mail>,
+) -> Option<Infallible> {
+    sleep(SICK_WAIT).await;
+    let (mut images, owner) = (context.metadata.subscribe(), lane.key);
+    drop(
+        images
+            .wait_for(|image| image.sickness(owner.broker).is_some())
+            .await
+            .ok()?,
+    );
+    loop {
+        let first = waiting.partition_point(|one| one.is_confirmed);
+        for one in waiting.range_mut(first..) {
+            one.settle(context, owner, &Verdict::Taken);
+        }
+        waiting.push_back(lane.items.recv().await?);
     }
 }
 

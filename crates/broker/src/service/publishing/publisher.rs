@@ -162,6 +162,7 @@ impl Publisher {
                 message: Arc::clone(message),
                 tokens,
                 deadline: Instant::now() + PATIENCE,
+                is_confirmed: false,
             };
             self.0
                 .brokers
