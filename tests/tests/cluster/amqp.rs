@@ -1,6 +1,7 @@
 //! AMQP on real brokers. Each test runs several stories at one cluster.
 
 mod across;
+mod ends;
 mod failures;
 mod listener;
 mod seams;

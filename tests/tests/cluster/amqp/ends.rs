@@ -1,0 +1,263 @@
+//! Every confirmed message arrives, waits, or is dropped by a rule that shows.
+
+use anyhow::{Context, Result, ensure};
+use futures::FutureExt as _;
+use tidelog_amqp::method::QueueDeclare;
+use tidelog_amqp::{Content, Method, Properties, Value};
+use tidelog_client::{NewQueue, NewTopic};
+use tidelog_tests::amqp::client::AmqpClient;
+use tidelog_tests::amqp::methods::Flag::{AutoDelete, Durable, Exclusive, Passive};
+use tidelog_tests::amqp::methods::{
+    DEAD_LETTER_EXCHANGE, bind, cancel, consume, declare, declare_with, delete, prefetch, reject, table, text,
+};
+use tidelog_tests::amqp::{self, connect, stored_bodies};
+use tidelog_tests::cluster::{Cluster, READY};
+use tidelog_tests::steps::queues::{self, TIMEOUT, run_all};
+use tidelog_tests::wait;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_confirmed_message_vanishes() -> Result<()> {
+    let mut cluster = amqp::start(1, &[]).await?;
+    run_all([
+        ("an auto-delete queue", last_rejections(&cluster).boxed_local()),
+        ("a late target", late_target(&cluster).boxed_local()),
+        ("a missing target", missing_target(&cluster).boxed_local()),
+        ("a burst", burst_within_prefetch(&cluster).boxed_local()),
+        ("message ids", message_ids(&cluster).boxed_local()),
+        (
+            "a subscriber's filter",
+            subscribers_filter(&cluster).boxed_local(),
+        ),
+        ("a consumer timeout", consumer_timeout(&cluster).boxed_local()),
+    ])
+    .await?;
+    restarts(&mut cluster).await.context("restarts")
+}
+
+fn letters_to(queue: &str) -> Vec<(&str, Value<'_>)> {
+    vec![
+        (DEAD_LETTER_EXCHANGE, "".into()),
+        ("x-dead-letter-routing-key", queue.into()),
+    ]
+}
+
+fn at_least_once(queue: &str, target: &str) -> Method {
+    let mut arguments = letters_to(target);
+    arguments.extend([
+        ("x-queue-type", "quorum".into()),
+        ("x-overflow", "reject-publish".into()),
+        ("x-dead-letter-strategy", "at-least-once".into()),
+    ]);
+    declare_with(queue, Durable, &arguments)
+}
+
+async fn burst(client: &mut AmqpClient, queue: &str, count: u32) -> Result<()> {
+    for number in 0..count {
+        client.publish("", queue, &text(number.to_string())).await?;
+    }
+    client.until_unconfirmed(0).await?;
+    ensure!(client.inbox.nacks == 0, "{} nacks", client.inbox.nacks);
+    Ok(())
+}
+
+async fn reject_one(client: &mut AmqpClient, queue: &str) -> Result<()> {
+    client.put("", queue, "dead").await?;
+    let tag = client.take(queue).await?.tag;
+    client.call(reject(tag)).await.map(drop)
+}
+
+async fn until_gone(cluster: &Cluster, queue: &str) -> Result<()> {
+    let admin = queues::connect(cluster).await?.admin();
+    wait::until("the queue's end", TIMEOUT, async || {
+        ensure!(admin.describe_queue(queue).await.is_err() && admin.describe_topic(queue).await.is_err());
+        Ok(())
+    })
+    .await
+}
+
+async fn last_rejections(cluster: &Cluster) -> Result<()> {
+    let mut worker = connect(cluster, 1).await?;
+    worker
+        .call_all([
+            declare("failed", Durable),
+            declare_with("events", AutoDelete, &letters_to("failed")),
+            consume("events"),
+        ])
+        .await?;
+    burst(&mut worker, "events", 300).await?;
+    for _ in 0..300 {
+        let tag = worker.delivery().await?.tag;
+        worker.send(reject(tag)).await?;
+    }
+    worker.close().await?;
+    until_gone(cluster, "events").await?;
+    assert_eq!(connect(cluster, 1).await?.counts("failed").await?, (300, 0));
+    Ok(())
+}
+
+/// Letters outlast a deletion, a new declaration, and a target that is missing and then full.
+async fn late_target(cluster: &Cluster) -> Result<()> {
+    let mut worker = connect(cluster, 1).await?;
+    for _ in 0..2 {
+        worker.call(at_least_once("retry", "work")).await?;
+        assert_eq!(worker.counts("retry").await?, (0, 0));
+        reject_one(&mut worker, "retry").await?;
+        worker.put("", "retry", "alive").await?;
+        worker.call(delete("retry")).await?;
+        ensure!(!worker.offer("", "retry", "late").await?);
+        assert_eq!(worker.refusal(declare("retry", Passive)).await?.code, 404);
+    }
+    let short = [
+        ("x-max-length", Value::Integer(1)),
+        ("x-overflow", "reject-publish".into()),
+    ];
+    worker.call(declare_with("work", Durable, &short)).await?;
+    for _ in 0..2 {
+        assert_eq!(worker.take("work").await?.text(), "dead");
+    }
+    until_gone(cluster, "retry").await
+}
+
+async fn missing_target(cluster: &Cluster) -> Result<()> {
+    let (mut worker, admin) = (
+        connect(cluster, 1).await?,
+        queues::connect(cluster).await?.admin(),
+    );
+    worker
+        .call(declare_with("careless", Durable, &letters_to("nowhere")))
+        .await?;
+    reject_one(&mut worker, "careless").await?;
+    wait::until("the loss", TIMEOUT, async || {
+        let queue = admin.queue_details("careless").await?;
+        let why = queue.description.summary.hindrance.context("no hindrance")?;
+        ensure!(why.kind == "records_lost" && queue.dropped == [("no_route".to_owned(), 1)].into());
+        Ok(())
+    })
+    .await
+}
+
+async fn burst_within_prefetch(cluster: &Cluster) -> Result<()> {
+    for (flag, overflow) in [Durable, Exclusive]
+        .map(|flag| [(flag, "drop-head"), (flag, "reject-publish")])
+        .concat()
+    {
+        let (mut worker, queue) = (connect(cluster, 1).await?, format!("{flag:?}-{overflow}"));
+        let short = [
+            ("x-max-length", Value::Integer(2)),
+            ("x-overflow", overflow.into()),
+        ];
+        worker
+            .call_all([declare_with(&queue, flag, &short), prefetch(200), consume(&queue)])
+            .await?;
+        burst(&mut worker, &queue, 200).await?;
+        for number in 0..200 {
+            assert_eq!(worker.delivery().await?.text(), number.to_string(), "{queue}");
+        }
+    }
+    Ok(())
+}
+
+/// A resent message is left out, but its own dead letter is not.
+async fn message_ids(cluster: &Cluster) -> Result<()> {
+    let (mut worker, client) = (connect(cluster, 1).await?, queues::connect(cluster).await?);
+    client
+        .admin()
+        .create_topic(
+            NewTopic::new("once")
+                .partitions(1)
+                .config("message.id.window.ms", "3600000"),
+        )
+        .await?;
+    worker
+        .call(declare_with("once", Durable, &letters_to("once")))
+        .await?;
+    let headers = table(&[("tidelog.message-id", "p1".into())]);
+    let properties = Properties {
+        headers: Some(headers.view()),
+        ..Properties::default()
+    }
+    .encode();
+    let message = Content {
+        properties,
+        ..text("id")
+    };
+    for _ in 0..2 {
+        worker.publish("", "once", &message).await?;
+        worker.put("", "once", "plain").await?;
+    }
+    assert_eq!(stored_bodies(&client, "once").await?, ["id", "plain", "plain"]);
+    let tag = worker.take("once").await?.tag;
+    worker.call(reject(tag)).await?;
+    for body in ["plain", "plain", "id"] {
+        assert_eq!(worker.take("once").await?.text(), body);
+    }
+    Ok(())
+}
+
+async fn subscribers_filter(cluster: &Cluster) -> Result<()> {
+    let (mut sender, admin) = (
+        connect(cluster, 1).await?,
+        queues::connect(cluster).await?.admin(),
+    );
+    admin
+        .create_queue(NewQueue::with_own_topic("europe").config("share.filter.subjects", "eu"))
+        .await?;
+    sender.call(bind("amq.fanout", "europe", "")).await?;
+    ensure!(!sender.offer("amq.fanout", "us", "m").await? && sender.offer("amq.fanout", "eu", "m").await?);
+    Ok(())
+}
+
+async fn consumer_timeout(cluster: &Cluster) -> Result<()> {
+    let mut worker = connect(cluster, 1).await?;
+    worker
+        .call(declare_with(
+            "hung",
+            Durable,
+            &[("x-consumer-timeout", Value::Integer(1))],
+        ))
+        .await?;
+    worker.put("", "hung", "m").await?;
+    worker.take("hung").await?;
+    assert_eq!(worker.closure().await?.code, 406);
+    ensure!(connect(cluster, 1).await?.take("hung").await?.redelivered);
+    Ok(())
+}
+
+/// A durable auto-delete queue and a deleted queue's letter outlast a stop and a crash.
+async fn restarts(cluster: &mut Cluster) -> Result<()> {
+    let mut worker = connect(cluster, 1).await?;
+    let lasting = QueueDeclare {
+        queue: "lasting".to_owned(),
+        durable: true,
+        auto_delete: true,
+        ..QueueDeclare::default()
+    };
+    worker
+        .call_all([Method::QueueDeclare(lasting), at_least_once("debtor", "creditor")])
+        .await?;
+    reject_one(&mut worker, "debtor").await?;
+    worker.call(delete("debtor")).await?;
+    for is_orderly in [true, false] {
+        worker.call_all([prefetch(1), consume("lasting")]).await?;
+        burst(&mut worker, "lasting", 2).await?;
+        if is_orderly {
+            cluster.broker(1).stop().await?;
+        } else {
+            cluster.kill_all()?;
+        }
+        cluster.start_all()?;
+        cluster.wait_ready(READY).await?;
+        worker = connect(cluster, 1).await?;
+        worker.take("lasting").await?;
+    }
+    worker
+        .call_all([
+            consume("lasting"),
+            cancel("lasting"),
+            declare("creditor", Durable),
+        ])
+        .await?;
+    assert_eq!(worker.take("creditor").await?.text(), "dead");
+    until_gone(cluster, "debtor").await?;
+    until_gone(cluster, "lasting").await
+}
