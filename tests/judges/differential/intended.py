@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from .outcome import Difference
-from .steps import SHORT_MS, Declare, Delete, Publish, Settle, Step, Stop
+from .steps import SHORT_MS, Consume, Declare, Delete, Get, Publish, Settle, Step, Stop
 from .topology import Topology
 
 MANUAL = Path(__file__).parents[3] / "docs/using/rabbitmq.md"
@@ -62,6 +62,44 @@ def requeues_beyond_length(step: Step, now: Topology) -> bool:
     return bool(staying) and now.ready[step.queue] + at_once > (spec.max_length or 0)
 
 
+def mixes_queue_types(step: Step, now: Topology) -> bool:
+    if not isinstance(step, Declare):
+        return False
+    first, is_quorum = now.queues.get(step.queue, step), step.kind == "quorum"
+    foreign = (
+        [step.max_priority]
+        if is_quorum
+        else [step.delivery_limit, step.dead_letter_strategy]
+    )
+    return (
+        any(value is not None for value in foreign)
+        or {first.kind, step.kind} == {"classic", "quorum"}
+        or first.dead_letter_strategy != step.dead_letter_strategy
+    )
+
+
+def gets_beside_single_consumer(step: Step, now: Topology) -> bool:
+    spec = now.queues.get(step.queue) if isinstance(step, Get) else None
+    return bool(spec and spec.kind == "quorum" and spec.single_active_consumer)
+
+
+def succeeds_a_holder(step: Step, now: Topology) -> bool:
+    if not isinstance(step, Consume | Stop) or not (spec := now.queues.get(step.queue)):
+        return False
+    count = len(now.consumers(step.queue))
+    has_successor = count > 1 if isinstance(step, Stop) else count == 0
+    return bool(spec.single_active_consumer and has_successor and now.held(step.queue))
+
+
+def has_unserved_priority(step: Step, now: Topology) -> bool:
+    if not isinstance(step, Consume) or not (spec := now.queues.get(step.queue)):
+        return False
+    is_ignored = spec.kind == ("quorum" if spec.single_active_consumer else "exclusive")
+    return is_ignored and any(
+        it.priority != step.priority for it in now.consumers(step.queue)
+    )
+
+
 def inherits_delivery_count(it: Difference) -> bool:
     if not it.details or it.aspect not in ("redelivered", "x-delivery-count"):
         return False
@@ -86,8 +124,42 @@ INTENDED = [
         "`tidelog.deliver-at`, or a TTL with a dead-letter exchange."
     ),
     Entry(
-        "There is no management API, AMQP 1.0, MQTT, STOMP, federation, live policy "
-        "or consumer timeout."
+        "There is no management API, AMQP 1.0, MQTT, STOMP, federation or live policy."
+    ),
+    Entry(
+        "There is no consumer timeout unless a stored queue has `x-consumer-timeout`."
+    ),
+    Entry(
+        "A queue also takes the arguments of the other queue type. A second "
+        "declaration may differ in `x-queue-type`, `x-dead-letter-strategy` and "
+        "`x-consumer-timeout`, and changes nothing. RabbitMQ sends 406.",
+        mixes_queue_types,
+    ),
+    Entry(
+        "`basic.get` works at a quorum queue with a single active consumer. RabbitMQ "
+        "sends 405.",
+        gets_beside_single_consumer,
+    ),
+    Entry(
+        "A new single active consumer waits up to 20 s for the messages that others "
+        "still hold, which keeps the order. RabbitMQ goes on at once.",
+        succeeds_a_holder,
+    ),
+    Entry(
+        "`x-priority` does not choose the single active consumer, or among the "
+        "consumers of an exclusive queue.",
+        has_unserved_priority,
+    ),
+    Entry(
+        "A deleted queue still sends the dead letters that it owes. RabbitMQ drops those "
+        "that wait for a retry."
+    ),
+    Entry(
+        "A message that reaches only the default delivery limit, and has no dead-letter "
+        "exchange, stays as dead. RabbitMQ drops it."
+    ),
+    Entry(
+        "A passive declare keeps a quorum queue from expiring, as it does a classic one."
     ),
     Entry("Transient queues and exchanges survive a restart."),
     Entry(
