@@ -164,6 +164,7 @@ async fn ledger_after_abort(admin: &Admin) -> Result<StoredTopic> {
             .iter()
             .filter_map(|line| line.split('\'').nth(1));
         ensure!(values.eq(["committed", "committed", "behind"]), "{ledger:?}");
+        ensure!(ledger.partitions[0].end > 8, "the abort's marker is missing");
         Ok(ledger)
     })
     .await
