@@ -47,11 +47,10 @@ impl Mailbox for QueueMailbox {
         let Some(charge) = self.account.charge(message.size_bytes(), &message.content.body) else {
             return Reception::Gone;
         };
-        if self.length.fetch_add(1, Ordering::Relaxed)
-            >= self
-                .max_length
-                .saturating_add(self.credit.load(Ordering::Relaxed))
-        {
+        let limit = self
+            .max_length
+            .saturating_add(self.credit.load(Ordering::Relaxed));
+        if self.length.fetch_add(1, Ordering::Relaxed) >= limit || self.max_length == 0 {
             self.length.fetch_sub(1, Ordering::Relaxed);
             return Reception::Full;
         }

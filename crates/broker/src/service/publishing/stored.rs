@@ -87,9 +87,15 @@ pub(super) fn copy_for(
 /// Returns the length at which a queue refuses messages.
 fn limit_of(queue: &QueueImage) -> Option<u64> {
     let settings = &queue.settings;
+    // With a TTL of 0 no message waits, although each lives for a moment.
+    let ttl = queue.declaration().and_then(|own| own.options.message_ttl);
+    let is_instant = ttl
+        .zip(settings.time_to_live)
+        .is_some_and(|(declared, now)| declared.is_zero() && now.as_secs() == 0);
+    let may_fill = settings.awaits_route || !is_instant;
     settings
         .max_length
-        .filter(|_| settings.overflow == Overflow::RejectPublish)
+        .filter(|length| settings.overflow == Overflow::RejectPublish && (may_fill || *length == 0))
 }
 
 enum Event {

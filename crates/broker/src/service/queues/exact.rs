@@ -35,6 +35,10 @@ impl QueueService {
         queue: &Arc<QueueImage>,
         max_length: u64,
     ) -> Result<u64, Refusal> {
+        // As in RabbitMQ, this length refuses all, whatever room the consumers have.
+        if max_length == 0 {
+            return Ok(0);
+        }
         let readable = self.scan_to_end(queue).await?;
         let report = self.report(queue, PATIENCE).await?;
         let counts = sum_of(&report, &readable);
