@@ -97,6 +97,10 @@ fn print(report: &Report, took: Duration) {
         amqp.confirmed, amqp.channels, amqp.nacks, amqp.acknowledged, amqp.full_prefetches
     );
     println!(
+        "  short-lived queues   {} with {} confirmed messages: {} accepted, all others dead letters",
+        amqp.ends.queues, amqp.ends.confirmed, amqp.ends.accepted
+    );
+    println!(
         "{} schemas kept their ids, and their topic stored no bad record",
         report.schemas
     );

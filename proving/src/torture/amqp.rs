@@ -3,6 +3,7 @@
 //!
 //! No message is published twice, so a second copy in a log is the broker's.
 
+mod ends;
 mod tally;
 
 use std::path::PathBuf;
@@ -24,6 +25,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::security::Security;
 use super::workers::wait_worked_off;
+pub use ends::EndCounts;
 pub use tally::AmqpCounts;
 use tally::{Job, PREFETCH, QUEUES, Tally};
 
@@ -75,6 +77,7 @@ impl AmqpLoad {
                 .call_all([declare(queue, Flag::Durable), bind(EXCHANGE, queue, "")])
                 .await?;
         }
+        client.call_all(ends::topology()).await?;
         Ok(Self(tokio::spawn(load.run(operator.clone()))))
     }
 
@@ -107,8 +110,10 @@ fn tolerate(result: Result<()>) -> Result<()> {
 impl Load {
     async fn run(self, operator: Client) -> Result<AmqpCounts> {
         let consumers = async { tokio::try_join!(self.work(0), self.work(0), self.work(1), self.work(1)) };
+        let senders =
+            async { tokio::try_join!(self.send_all(&operator), Box::pin(ends::run(&self, &operator))) };
         tokio::select! {
-            sent = self.send_all(&operator) => sent?,
+            sent = senders => self.tally.lock().counts.ends = sent?.1,
             Err(error) = consumers => return Err(error),
         }
         let logs = [

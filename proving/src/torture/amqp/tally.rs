@@ -47,6 +47,7 @@ pub struct AmqpCounts {
     pub acknowledged: usize,
     /// The times that a consumer held its whole prefetch.
     pub full_prefetches: usize,
+    pub ends: super::ends::EndCounts,
 }
 
 #[derive(Default)]
