@@ -34,7 +34,7 @@ async fn trim_and_retention_delete_segments() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn erased_records_leave_segments_and_packs() -> Result<()> {
     let mut site = Site::start(1).await?;
-    let compacted = "--config cleanup.policy=compact --config max.compaction.lag.ms=1";
+    let compacted = "--config cleanup.policy=compact";
     let producer = site.client.producer().build().await?;
     let topics = [
         (
@@ -75,6 +75,11 @@ async fn erased_records_leave_segments_and_packs() -> Result<()> {
         site.client.admin().delete_topic_at_once(*topic).await?;
     }
     for (topic, ..) in &topics[2..] {
+        // With this config from the start, the first pass could upload the secret before any pack.
+        run(
+            &site.cluster,
+            &format!("topic alter {topic} --config max.compaction.lag.ms=1"),
+        )?;
         producer.send(Record::to(*topic).key("a").value("new")).await?;
     }
     for (topic, ..) in &topics[2..] {
