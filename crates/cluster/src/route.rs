@@ -41,6 +41,9 @@ pub struct Route {
     pub stored: Vec<StoredTarget>,
     /// The further queues of those topics, ordered by topic.
     pub sharers: Vec<StoredTarget>,
+    /// The bound queues whose deleted topics can be restored. They would lack a confirmed message
+    /// afterwards, so they refuse it.
+    pub suspended: Vec<StoredTarget>,
     /// Each queue occurs once. Only its broker knows whether it still exists.
     pub memory: Vec<MemoryQueueId>,
     pub origin: Origin,
@@ -50,7 +53,7 @@ pub struct Route {
 
 impl Route {
     pub const fn is_empty(&self) -> bool {
-        self.stored.is_empty() && self.memory.is_empty()
+        self.stored.is_empty() && self.memory.is_empty() && self.suspended.is_empty()
     }
 
     /// Returns the first of the route's queues on `target`'s topic that takes the message, or else
@@ -374,15 +377,22 @@ impl<'a> Walk<'a> {
         } = self;
         queues.sort_unstable();
         queues.dedup();
-        // A bound queue without its topic counts as deleted, or it would stop all the others.
-        // From level 6 on, such a topic cannot be restored.
-        let bound = queues
-            .iter()
-            .filter_map(|id| StoredTarget::of(image, image.queues.get(id)?).ok());
-        route.stored.extend(bound.map(|target| StoredTarget {
-            is_bound: true,
-            ..target
-        }));
+        for queue in queues.iter().filter_map(|id| image.queues.get(id)) {
+            // A queue whose topic is gone for good counts as deleted.
+            if let Ok(target) = StoredTarget::of(image, queue) {
+                route.stored.push(StoredTarget {
+                    is_bound: true,
+                    ..target
+                });
+            } else if let Some(topic) = queue.topics.first().and_then(|own| image.deleted_topic(own.id)) {
+                let (queue, topic) = (Arc::clone(queue), Arc::clone(topic));
+                route.suspended.push(StoredTarget {
+                    queue,
+                    topic,
+                    is_bound: true,
+                });
+            }
+        }
         route
             .stored
             .sort_unstable_by_key(|target| (target.topic.id, target.queue.id));

@@ -19,32 +19,9 @@ use crate::image::{ClusterImage, Deletion, MetadataIndex, TopicImage};
 use crate::level;
 use crate::outcome::CommandOutput;
 use crate::purge::purged;
-use crate::routing::Destination;
 
 /// Maximum number of topics that one command purges.
 pub(crate) const MAX_PURGED_AT_ONCE: usize = 1_000;
-
-/// Refuses a deletion after which a restored queue would lack the messages of its bindings.
-pub(super) fn check_unbound(image: &ClusterImage, delete: DeleteTopic) -> Result<(), Refusal> {
-    let applies = image.feature_level >= level::SIXTH && !delete.at_once;
-    let topic = image
-        .topic(delete.topic_id)
-        .filter(|topic| applies && topic.configs.delete_delay_ms() > 0);
-    let mut queues = image
-        .queues_of(delete.topic_id)
-        .map(|queue| Destination::Queue(queue.id));
-    let Some(topic) =
-        topic.filter(|_| queues.any(|queue| image.routing.bindings_to(&queue).next().is_some()))
-    else {
-        return Ok(());
-    };
-    let text = format!(
-        "topic {} was not deleted, because one of its queues is bound to an exchange, and would miss \
-         confirmed messages",
-        topic.name
-    );
-    Err(Refusal::new(ErrorCode::PolicyViolation, text).with_advice("unbind or delete that queue first"))
-}
 
 /// Deletes a topic. Purges it immediately if the command requests that or its delete delay is 0.
 pub(super) fn delete(image: &ClusterImage, index: MetadataIndex, delete: DeleteTopic) -> Decision {

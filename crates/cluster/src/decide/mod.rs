@@ -84,9 +84,7 @@ fn decide_command(image: &ClusterImage, index: MetadataIndex, command: &Command)
         Command::MarkBroker(mark) => brokers::mark(image, *mark),
         Command::MarkSick(mark) => brokers::mark_sick(image, *mark),
         Command::CreateTopic(create) => topics::create(image, create),
-        Command::DeleteTopic(delete) => {
-            deletion::check_unbound(image, *delete).and_then(|()| deletion::delete(image, index, *delete))
-        }
+        Command::DeleteTopic(delete) => deletion::delete(image, index, *delete),
         Command::RestoreTopic(restore) => deletion::restore(image, restore),
         Command::PurgeTopics(purge) => Ok(deletion::purge(image, index, purge)),
         Command::ForgetPurged { through } => Ok(deletion::forget(image, *through)),

@@ -275,7 +275,11 @@ pub(super) async fn deleted_topic(cluster: &Cluster) -> Result<()> {
         queues::connect(cluster).await?.admin(),
     );
     worker
-        .call_all([declare("chores", Durable), consume("chores")])
+        .call_all([
+            declare("chores", Durable),
+            bind("amq.direct", "chores", "chore"),
+            consume("chores"),
+        ])
         .await?;
     admin.delete_topic("chores").await?;
     worker.listen().await?;
@@ -283,6 +287,16 @@ pub(super) async fn deleted_topic(cluster: &Cluster) -> Result<()> {
     worker.flush().await?;
     assert_eq!(worker.refusal(consume("chores")).await?.code, 406);
     assert_eq!(worker.counts("chores").await?, (0, 0));
+    let mut sender = connect(cluster, 1).await?;
+    sender
+        .publish(
+            "amq.direct",
+            "chore",
+            &tidelog_tests::amqp::methods::text("missed"),
+        )
+        .await?;
+    sender.until_unconfirmed(0).await?;
+    assert_eq!(sender.inbox.nacks, 1);
 
     admin.restore_topic("chores", None).await?;
     worker.call(consume("chores")).await?;

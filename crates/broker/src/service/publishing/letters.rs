@@ -144,7 +144,7 @@ fn narrow(route: &mut Route, lacking: &[Destination]) {
     stored.retain(|target| lacking.contains(&Destination::Topic(target.topic.id)));
     if lacking.contains(&Destination::Memory) && !route.memory.is_empty() {
         route.stored = stored;
-    } else if !stored.is_empty() {
+    } else if !stored.is_empty() || !route.suspended.is_empty() {
         (route.stored, route.memory) = (stored, Vec::new());
     }
 }

@@ -123,8 +123,12 @@ impl Publisher {
             owners.entry(id.owner).or_default().push(id.token);
         }
         let (context, size_bytes) = (&self.0.context, record.with_time(0).max_size());
-        let (message, completion) = Message::new(record, room, route.stored.len() + owners.len());
-        for target in &route.stored {
+        let (message, completion) = Message::new(
+            record,
+            room,
+            route.stored.len() + route.suspended.len() + owners.len(),
+        );
+        for target in route.stored.iter().chain(&route.suspended) {
             let target = route.taker(target, |queue| passes_filter(queue, &message.record));
             // A subscriber's filter narrows its binding, and is no concern of the publisher.
             if target.is_bound && !passes_filter(&target.queue, &message.record) {

@@ -112,10 +112,9 @@ fn cycles_and_several_keys_give_one_copy() {
         log.publish("amq.fanout", &["a", "b"], &[]).unwrap().stored.len(),
         1
     );
-    assert!(log.apply(delete(1)).is_err());
-    log.image.feature_level = crate::level::FIFTH;
     log.apply(delete(1)).unwrap();
-    assert!(log.publish("amq.fanout", &["a"], &[]).unwrap().is_empty());
+    let route = log.publish("amq.fanout", &["a"], &[]).unwrap();
+    assert_eq!((route.stored.len(), route.suspended.len()), (0, 1));
     assert_eq!(log.publish("", &["q1"], &[]), Err(Fault::Precondition));
 }
 

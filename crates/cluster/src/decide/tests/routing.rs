@@ -201,14 +201,8 @@ fn queue_with_dead_letters_keeps_only_its_topic_until_the_same_ending_is_finishe
 }
 
 #[test]
-fn topic_of_a_bound_queue_goes_only_with_its_queue_or_for_good() {
+fn topic_of_a_bound_queue_goes_with_it() {
     let (mut log, queue, _) = chain();
-    let delete = DeleteTopic {
-        topic_id: topic_id(1),
-        now_ms: 0,
-        at_once: false,
-    };
-    assert_eq!(log.code(Command::DeleteTopic(delete)), ErrorCode::PolicyViolation);
     log.apply(Command::EndQueues(vec![(queue, EndStep::Begin(0))]))
         .unwrap();
     assert!(log.image.deleted_topic(topic_id(1)).is_some() && log.image.queues.is_empty());
