@@ -15,8 +15,8 @@ pub use self::extras::{
     EndStep, MAX_MOVE_TASKS, MAX_NOTES_BYTES, MoveState, MoveTask, QueueEnd, QueueExtras, QueueOwner,
 };
 pub use self::filter::Filter;
-use crate::routing::QueueDeclaration;
 pub use crate::routing::{DeadLetterExchange, Overflow};
+use crate::routing::{INSTANT_TTL, QueueDeclaration};
 
 /// Maximum number of topics of one queue.
 pub const MAX_QUEUE_TOPICS: usize = 100;
@@ -39,6 +39,30 @@ pub struct QueueImage {
 impl QueueImage {
     pub fn has_topic(&self, topic: TopicId) -> bool {
         self.topics.iter().any(|own| own.id == topic)
+    }
+
+    /// Returns the length beyond which the oldest records die.
+    pub fn dropping_length(&self) -> Option<u64> {
+        let settings = &self.settings;
+        settings
+            .max_length
+            .filter(|length| settings.overflow == Overflow::DropHead && (!self.is_instant() || *length == 0))
+    }
+
+    /// Returns the length at which messages are refused. Dead letters that wait count for it.
+    pub fn refusing_length(&self) -> Option<u64> {
+        let settings = &self.settings;
+        let may_fill = settings.awaits_route || !self.is_instant();
+        settings
+            .max_length
+            .filter(|length| settings.overflow == Overflow::RejectPublish && (may_fill || *length == 0))
+    }
+
+    /// True for a time to live of 0. No message then counts as waiting, although each lives for a
+    /// moment.
+    fn is_instant(&self) -> bool {
+        let declared = self.declaration().and_then(|own| own.options.message_ttl);
+        declared == Some(Duration::ZERO) && self.settings.time_to_live == Some(INSTANT_TTL)
     }
 
     pub fn declaration(&self) -> Option<&QueueDeclaration> {

@@ -14,7 +14,7 @@ use crate::drops::DropReason;
 use crate::ids::SessionId;
 use crate::index::Rules;
 use crate::meter::Meter;
-use crate::partition::{Job, Partition, Source, kept_length};
+use crate::partition::{Job, Partition, Source};
 use crate::report::Totals;
 use crate::tenants::Tenants;
 use crate::waiters::Waiters;
@@ -134,7 +134,7 @@ impl Queue {
     /// Returns the number of available records beyond the maximum length, and the partition that
     /// has to lose some (W14).
     pub(crate) fn surplus(&self) -> Option<(TopicIdPartition, u64)> {
-        let max_length = kept_length(&self.image.as_ref()?.settings)?;
+        let max_length = self.image.as_ref()?.dropping_length()?;
         let usable = self.partitions.iter().filter(|(_, own)| own.is_usable());
         let indexes = usable.map(|(id, own)| (*id, own.list.index()));
         let length: u64 = indexes.clone().map(|(_, index)| index.counts.available).sum();

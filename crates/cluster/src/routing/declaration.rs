@@ -15,7 +15,7 @@ use super::value::{Arguments, Value};
 use crate::ids::FeatureLevel;
 
 /// Stands for a time to live of 0 in a stored queue, so that a waiting consumer gets the message.
-const INSTANT_TTL: Duration = Duration::from_millis(50);
+pub(crate) const INSTANT_TTL: Duration = Duration::from_millis(50);
 const MAX_TIME_MS: i64 = MAX_TIME_TO_LIVE.as_millis() as i64;
 /// The deliveries of a message in a quorum queue that declares no limit, as in RabbitMQ 4.
 const QUORUM_DELIVERIES: u32 = 21;

@@ -29,6 +29,7 @@ mod value;
 
 pub use binding::{Binding, Destination};
 pub use dead_letters::DeadLetterExchange;
+pub(crate) use declaration::INSTANT_TTL;
 pub use declaration::{Overflow, QueueDeclaration, QueueOptions};
 pub use edit::{AlterRouting, Edit, EditRequest};
 pub use entry::{Consumer, ConsumerId, ConsumerState, Entry, Key, Stamp};

@@ -7,7 +7,7 @@ use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 use tidelog_cluster::image::ClusterImage;
-use tidelog_cluster::queue::{Overflow, QueueImage};
+use tidelog_cluster::queue::QueueImage;
 use tidelog_cluster::route::{Origin, StoredTarget};
 use tidelog_fair::Party;
 use tidelog_producer::outbox::{NewMessage, Step};
@@ -78,7 +78,7 @@ pub(super) fn copy_for(
         },
         size_bytes,
         batch_bytes: BATCH_BYTES.min(max_bytes),
-        limit: limit_of(queue).map(|_| queue.id),
+        limit: queue.refusing_length().map(|_| queue.id),
     };
     Ok((
         TopicIdPartition {
@@ -87,20 +87,6 @@ pub(super) fn copy_for(
         },
         new,
     ))
-}
-
-/// Returns the length at which a queue refuses messages.
-fn limit_of(queue: &QueueImage) -> Option<u64> {
-    let settings = &queue.settings;
-    // With a TTL of 0 no message waits, although each lives for a moment.
-    let ttl = queue.declaration().and_then(|own| own.options.message_ttl);
-    let is_instant = ttl
-        .zip(settings.time_to_live)
-        .is_some_and(|(declared, now)| declared.is_zero() && now.as_secs() == 0);
-    let may_fill = settings.awaits_route || !is_instant;
-    settings
-        .max_length
-        .filter(|length| settings.overflow == Overflow::RejectPublish && (may_fill || *length == 0))
 }
 
 enum Event {
@@ -197,7 +183,8 @@ impl Driver {
 
     async fn room_of(&self, queue: QueueId) -> Result<u64, Refusal> {
         let queue = self.context.metadata.image().queues.get(&queue).cloned();
-        let Some((max_length, queue)) = queue.as_deref().and_then(limit_of).zip(queue) else {
+        let Some((max_length, queue)) = queue.as_deref().and_then(QueueImage::refusing_length).zip(queue)
+        else {
             return Ok(u64::MAX);
         };
         self.context.queues.room(&queue, max_length).await

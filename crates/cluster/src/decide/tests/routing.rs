@@ -201,6 +201,29 @@ fn queue_with_dead_letters_keeps_only_its_topic_until_the_same_ending_is_finishe
 }
 
 #[test]
+fn queue_whose_messages_never_wait_is_never_too_long() {
+    let (mut log, ..) = chain();
+    let cases = [
+        (0, "drop-head", (None, None)),
+        (0, "reject-publish", (None, None)),
+        (50, "drop-head", (Some(3), None)),
+        (50, "reject-publish", (None, Some(3))),
+    ];
+    for ((ttl, overflow, lengths), number) in cases.into_iter().zip(10..) {
+        let arguments = [
+            ("x-message-ttl", Value::Integer(ttl)),
+            ("x-max-length", Value::Integer(3)),
+            ("x-overflow", overflow.into()),
+        ];
+        let create = declaration(number, false, &arguments);
+        let id = create.queue_id;
+        log.apply(Command::CreateQueue(create)).unwrap();
+        let queue = &log.image.queues[&id];
+        assert_eq!((queue.dropping_length(), queue.refusing_length()), lengths);
+    }
+}
+
+#[test]
 fn topic_of_a_bound_queue_goes_with_it() {
     let (mut log, queue, _) = chain();
     log.apply(Command::EndQueues(vec![(queue, EndStep::Begin(0))]))
