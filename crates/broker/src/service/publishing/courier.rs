@@ -1,8 +1,9 @@
 //! Takes messages to the memory queues of another broker. One parcel is under way at a time, which
 //! keeps their order. It needs no disk, so its round trip is short.
 //!
-//! The messages for a sick broker are confirmed before they arrive, so that one subscriber does not
-//! hold up its exchange. That broker either recovers and gets them, or loses its queues.
+//! Clients' messages for a sick broker are confirmed before they arrive, so that one subscriber
+//! does not hold up its exchange. That broker either recovers and gets them, or loses its queues. A
+//! dead letter waits, because its stored queue has the last copy.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -11,6 +12,7 @@ use std::time::Duration;
 
 use tidelog_cluster::ids::BrokerIncarnation;
 use tidelog_cluster::image::ClusterImage;
+use tidelog_cluster::route::Origin;
 use tidelog_cluster::routing::MemoryQueueId;
 use tidelog_producer::outbox::timed_out;
 use tidelog_producer::{Verdict, backoff};
@@ -36,6 +38,7 @@ pub(super) struct Mail {
     pub(super) message: Arc<Message>,
     pub(super) tokens: Vec<u128>,
     pub(super) deadline: Instant,
+    pub(super) origin: Origin,
     pub(super) is_confirmed: bool,
 }
 
@@ -43,11 +46,17 @@ impl Mail {
     fn settle(&mut self, context: &Context, owner: BrokerIncarnation, verdict: &Verdict) {
         if !std::mem::replace(&mut self.is_confirmed, true) {
             self.message.settle(context, Destination::Memory, verdict);
-        } else if let (Verdict::Full | Verdict::Failed(_), Some(&token)) = (verdict, self.tokens.first()) {
-            context
-                .queues
-                .losses()
-                .note(&MemoryQueueId { owner, token }.name(), DropReason::SickBroker, 1);
+            return;
+        }
+        // A refusal does not show which queues were full, or how many.
+        let lost = match verdict {
+            Verdict::Taken | Verdict::NoQueue => 0,
+            Verdict::Full => 1,
+            Verdict::Failed(_) => self.tokens.len(),
+        };
+        for &token in self.tokens.iter().take(lost) {
+            let queue = MemoryQueueId { owner, token }.name();
+            context.queues.losses().note(&queue, DropReason::SickBroker, 1);
         }
     }
 
@@ -128,11 +137,15 @@ async fn confirm_while_sick(
             .await
             .ok()?,
     );
+    let mut first = 0;
     loop {
-        let first = waiting.partition_point(|one| one.is_confirmed);
-        for one in waiting.range_mut(first..) {
+        for one in waiting
+            .range_mut(first..)
+            .filter(|one| one.origin == Origin::Client)
+        {
             one.settle(context, owner, &Verdict::Taken);
         }
+        first = waiting.len();
         waiting.push_back(lane.items.recv().await?);
     }
 }

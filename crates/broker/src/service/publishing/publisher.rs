@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use tidelog_cluster::ids::BrokerIncarnation;
-use tidelog_cluster::route::Route;
+use tidelog_cluster::route::{Origin, Route};
 use tidelog_cluster::routing::MemoryQueueId;
 use tidelog_fair::{Limit, Party, Pool};
 use tidelog_producer::Verdict;
@@ -151,12 +151,12 @@ impl Publisher {
             }
         }
         for (owner, tokens) in owners {
-            self.post(&message, owner, tokens);
+            self.post(&message, route.origin, owner, tokens);
         }
         completion
     }
 
-    fn post(&self, message: &Arc<Message>, owner: BrokerIncarnation, tokens: Vec<u128>) {
+    fn post(&self, message: &Arc<Message>, origin: Origin, owner: BrokerIncarnation, tokens: Vec<u128>) {
         let context = &self.0.context;
         if owner.broker == context.metadata.broker() {
             let reception = self.mailboxes().deliver(owner, &tokens, Some(&message.record));
@@ -166,6 +166,7 @@ impl Publisher {
                 message: Arc::clone(message),
                 tokens,
                 deadline: Instant::now() + PATIENCE,
+                origin,
                 is_confirmed: false,
             };
             self.0
