@@ -10,12 +10,14 @@ use std::time::Duration;
 use openraft::ServerState;
 use openraft::error::{ClientWriteError, RaftError};
 use thiserror::Error;
+use tidelog_cluster::ClusterImage;
 use tidelog_cluster::{Command, FeatureLevel, MetadataIndex, Outcome, Proposal, level, proposer, retirement};
 use tidelog_fair::Party;
 use tidelog_proto::internal::v1 as pb;
 use tidelog_proto::internal::v1::metadata_client::MetadataClient;
 use tidelog_proto::internal::v1::propose_response::Result as Proposed;
 use tidelog_types::advice::HasAdvice;
+use tidelog_types::sickness::Symptom;
 use tidelog_types::{BrokerId, ErrorCode, Refusal};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
@@ -155,6 +157,16 @@ impl Metadata {
         tokio::time::timeout(timeout, confirmed).await == Ok(Some(true))
     }
 
+    /// Asks another broker for the index that it has applied. The caller must limit the wait.
+    pub async fn applied_index_at(&self, broker: BrokerId) -> Option<MetadataIndex> {
+        let mut client = MetadataClient::new(self.peers().channel(broker, Lane::Control).ok()?);
+        let response = client
+            .await_applied(pb::AwaitAppliedRequest::default())
+            .await
+            .ok()?;
+        Some(MetadataIndex(response.into_inner().index))
+    }
+
     /// Waits for this broker and every unfenced one to apply `index`. Returns those that do not
     /// confirm it within `timeout`.
     pub async fn spread(&self, index: MetadataIndex, timeout: Duration) -> Vec<BrokerId> {
@@ -280,7 +292,13 @@ impl Metadata {
         let _ = leaders
             .wait_for(|now| now.is_some_and(|now| now.broker != leader))
             .await;
-        tokio::time::sleep(ATTEMPT_TIMEOUT).await;
+        let mut images = self.subscribe();
+        let is_silent = |image: &Arc<ClusterImage>| {
+            image
+                .sickness(leader)
+                .is_some_and(|sickness| sickness.symptom == Symptom::Silence)
+        };
+        drop(tokio::time::timeout(ATTEMPT_TIMEOUT, images.wait_for(is_silent)).await);
     }
 
     /// Returns the outcome of a command that was refused without being appended.

@@ -438,6 +438,9 @@ impl metadata_server::Metadata for ProposeCalls {
         let timeout = Duration::from_millis(timeout_ms.into()).min(MAX_PROPOSE_TIMEOUT);
         let (local, index) = (self.metadata.broker(), tidelog_cluster::MetadataIndex(index));
         let applied = self.metadata.wait_for_index_at(local, index, timeout).await;
-        Ok(Response::new(pb::AwaitAppliedResponse { applied }))
+        Ok(Response::new(pb::AwaitAppliedResponse {
+            applied,
+            index: self.metadata.applied_index().0,
+        }))
     }
 }

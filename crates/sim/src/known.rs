@@ -13,7 +13,7 @@ use crate::recorder::FailureKind::Invariant as By;
 
 /// A seed that catches each mutant, and the resulting failure. A panic also counts as
 /// caught.
-pub const KNOWN: [(Mutant, u64, FailureKind); 108] = [
+pub const KNOWN: [(Mutant, u64, FailureKind); 109] = [
     (Mutant::AcknowledgeBeforeSync, 0, By(Invariant::P18)),
     (Mutant::CountUnsyncedLeader, 0, By(Invariant::P18)),
     (Mutant::ResumeOldEpoch, 0, By(Invariant::P20)),
@@ -103,6 +103,7 @@ pub const KNOWN: [(Mutant, u64, FailureKind); 108] = [
     (Mutant::ConfirmFirstCopy, 1_000_000_000, By(Invariant::A1)),
     (Mutant::RetryWithoutSequence, 1_000_000_000, By(Invariant::A2)),
     (Mutant::BindOkEarly, 1_000_000_002, By(Invariant::A3)),
+    (Mutant::RouteWithoutLease, 1_000_000_000, By(Invariant::A3)),
     (Mutant::CloseBeforeFlush, 1_000_000_000, By(Invariant::A4)),
     (Mutant::CreditTwice, 1_000_000_000, By(Invariant::A5)),
     (Mutant::KeepFencedBindings, 1_000_000_000, By(Invariant::A6)),
@@ -248,7 +249,7 @@ pub const fn own(mutant: Mutant) -> Option<Invariant> {
         Mutant::KeepRemovedReplica => Some(Invariant::P40),
         Mutant::ConfirmFirstCopy => Some(Invariant::A1),
         Mutant::RetryWithoutSequence => Some(Invariant::A2),
-        Mutant::BindOkEarly => Some(Invariant::A3),
+        Mutant::BindOkEarly | Mutant::RouteWithoutLease => Some(Invariant::A3),
         Mutant::CloseBeforeFlush => Some(Invariant::A4),
         Mutant::CreditTwice => Some(Invariant::A5),
         Mutant::KeepFencedBindings => Some(Invariant::A6),

@@ -172,6 +172,8 @@ pub struct RunStats {
     pub expired_queues: u64,
     /// Queues that a client deleted, or that went with their last consumer.
     pub deleted_queues: u64,
+    /// Changes of the routing that were confirmed without a sick broker.
+    pub passed_brokers: u64,
     pub unclean_elections: u64,
     /// Segments that an archive listed.
     pub segments: u64,
@@ -321,6 +323,7 @@ impl RunStats {
             ("AMQP: entries evicted", &mut self.evictions),
             ("AMQP: queues expired", &mut self.expired_queues),
             ("AMQP: queues deleted", &mut self.deleted_queues),
+            ("edits confirmed without a sick broker", &mut self.passed_brokers),
             ("bucket: unclean elections", &mut self.unclean_elections),
             ("bucket: segments", &mut self.segments),
             ("bucket: generations", &mut self.generations),

@@ -93,6 +93,7 @@ fn invariants_hold_and_coverage_is_reached() {
         evictions: 200,
         expired_queues: 60,
         deleted_queues: 150,
+        passed_brokers: 1,
         unclean_elections: 60,
         segments: 10_000,
         generations: 800,

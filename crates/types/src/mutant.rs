@@ -287,6 +287,8 @@ pub enum Mutant {
     RetryWithoutSequence,
     /// A3: a binding is confirmed before all brokers have it.
     BindOkEarly,
+    /// A3: a broker routes without asking whether its metadata is current.
+    RouteWithoutLease,
     /// A4: a channel closes before its publishes and acknowledgements are replicated.
     CloseBeforeFlush,
     /// A5: an acknowledgement frees its place in the prefetch twice.
@@ -389,7 +391,7 @@ mod switched {
 
     impl Mutant {
         /// All defined mutants.
-        pub const ALL: [Self; 158] = [
+        pub const ALL: [Self; 159] = [
             Self::AcknowledgeBeforeSync,
             Self::CountUnsyncedLeader,
             Self::ResumeOldEpoch,
@@ -520,6 +522,7 @@ mod switched {
             Self::ConfirmFirstCopy,
             Self::RetryWithoutSequence,
             Self::BindOkEarly,
+            Self::RouteWithoutLease,
             Self::CloseBeforeFlush,
             Self::CreditTwice,
             Self::KeepFencedBindings,
@@ -684,6 +687,7 @@ mod switched {
                 Self::ConfirmFirstCopy => "mutant:confirm-first-copy",
                 Self::RetryWithoutSequence => "mutant:retry-without-sequence",
                 Self::BindOkEarly => "mutant:bind-ok-early",
+                Self::RouteWithoutLease => "mutant:route-without-lease",
                 Self::CloseBeforeFlush => "mutant:close-before-flush",
                 Self::CreditTwice => "mutant:credit-twice",
                 Self::KeepFencedBindings => "mutant:keep-fenced-bindings",

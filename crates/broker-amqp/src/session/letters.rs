@@ -23,7 +23,7 @@ const LOSS: &str = "a dead letter of an exclusive queue was dropped";
 pub(super) struct Letters {
     /// Their memory still counts as that of their queues.
     pub(super) unsent: VecDeque<(Claim, MemoryEntry, Reason)>,
-    /// True while a letter waits for room at the publisher.
+    /// True while a letter waits for the lease on routing, or for room at the publisher.
     pub(super) is_waiting: bool,
 }
 
@@ -73,7 +73,15 @@ impl Session {
             && self.may_work()
             && let Some((claim, entry, reason)) = self.letters.unsent.pop_front()
         {
-            self.send_letter(&claim, entry, reason);
+            if let Some(wait) = self.client.exchanges.lease_wait() {
+                self.letters.is_waiting = true;
+                self.spawn(wait, move |session, ()| {
+                    session.letters.is_waiting = false;
+                    session.send_letter(&claim, entry, reason);
+                });
+            } else {
+                self.send_letter(&claim, entry, reason);
+            }
         }
     }
 

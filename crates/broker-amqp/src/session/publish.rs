@@ -2,6 +2,7 @@
 
 use std::iter;
 
+use futures::FutureExt as _;
 use tidelog_amqp::channel::{Mode, PublishId};
 use tidelog_amqp::message::Publication;
 use tidelog_amqp::method::Publish;
@@ -35,7 +36,7 @@ struct Parcel {
 
 /// Returns the effort of routing a message, and of copying it to its queues.
 pub(super) fn effort_of(route: &Route, size_bytes: usize) -> usize {
-    let queues = route.stored.len() + route.sharers.len() + route.memory.len();
+    let queues = route.stored.len() + route.sharers.len() + route.suspended.len() + route.memory.len();
     route.steps + queues * (20 + size_bytes / 128)
 }
 
@@ -59,6 +60,18 @@ impl Session {
     }
 
     pub(super) fn send(&mut self, number: u16, publication: Publication) -> Result<(), Error> {
+        let Some(wait) = self.client.exchanges.lease_wait() else {
+            return self.send_now(number, publication);
+        };
+        let size_bytes = publication.message.size_bytes();
+        self.publishes.unconfirmed_bytes += size_bytes;
+        self.call(number, wait.map(Ok), move |session, ()| {
+            session.publishes.unconfirmed_bytes -= size_bytes;
+            session.send_now(number, publication)
+        })
+    }
+
+    fn send_now(&mut self, number: u16, publication: Publication) -> Result<(), Error> {
         let route = self.route(&publication)?;
         let Publication {
             message,

@@ -111,9 +111,10 @@ impl Connection {
                 self.channel.prefetch.add(ConsumerId(number), AckMode::Manual);
                 self.consumers.push(ConsumerId(number));
             }
+            let may_publish = !self.is_quiet() && editor.may_route(self.owner.broker, view, context);
             if self.act_at <= context.now {
                 self.act_at = context.now + context.random.millis(10, 400);
-                if !self.is_quiet() {
+                if may_publish {
                     for _ in 0..context.random.pick(&[0, 1, 1, 4]).unwrap_or(1) {
                         self.publish(view, publisher, context);
                     }

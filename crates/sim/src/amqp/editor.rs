@@ -1,4 +1,5 @@
-//! Commits a broker's edits of the routing, one command at a time, and drives its [`Spread`].
+//! Commits a broker's edits of the routing, one command at a time, and drives its [`Spread`] and
+//! its [`Lease`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,8 +7,9 @@ use std::time::Duration;
 
 use tidelog_cluster::decide::{EditEffect, check_edit};
 use tidelog_cluster::routing::{AlterRouting, Edit, EditRequest, Vhost};
-use tidelog_cluster::spread::Spread;
+use tidelog_cluster::spread::{LEASE, LEASE_WAIT, Lease, Spread};
 use tidelog_cluster::{Command, CommandOutput, MetadataIndex};
+use tidelog_types::BrokerId;
 
 use super::View;
 use crate::context::Context;
@@ -28,6 +30,12 @@ pub(super) struct Editor {
     results: BTreeMap<Ticket, Option<MetadataIndex>>,
     spread: Spread,
     ask_at: Duration,
+    /// For each edit that only a sick broker may lack: that broker, and the end of its lease.
+    stragglers: BTreeMap<Ticket, (BrokerId, Duration)>,
+    lease: Lease,
+    renew_at: Duration,
+    /// The requests for the lease by id, each with its time and its response.
+    comparisons: BTreeMap<u64, (Duration, Option<(BrokerId, MetadataIndex)>)>,
 }
 
 impl Editor {
@@ -59,6 +67,16 @@ impl Editor {
         let Some(index) = result.filter(|index| !self.spread.may_confirm(&view.image, *index)) else {
             return Some(result.is_some());
         };
+        if let Some(sick) = self.spread.straggler(&view.image, index) {
+            let (sick, end) = *self
+                .stragglers
+                .entry(ticket)
+                .or_insert((sick, context.now + LEASE_WAIT));
+            if end <= context.now {
+                self.spread.note(sick, index);
+                context.history.stats.passed_brokers += 1;
+            }
+        }
         if self.ask_at <= context.now {
             self.ask_at = context.now + context.random.millis(10, 100);
             for broker in self.spread.lagging(&view.image, index) {
@@ -66,6 +84,24 @@ impl Editor {
             }
         }
         None
+    }
+
+    /// Renews the lease if that is due, and returns whether it covers a message that arrives now.
+    pub(super) fn may_route(&mut self, local: BrokerId, view: &View, context: &mut Context) -> bool {
+        self.comparisons.retain(|_, (asked_at, response)| {
+            if let Some((source, _)) = response.filter(|(_, index)| *index <= view.image.index) {
+                self.lease.note(source, *asked_at);
+            }
+            context.now < *asked_at + LEASE
+        });
+        if self.renew_at <= context.now {
+            self.renew_at = context.now + LEASE / 2;
+            for source in Lease::sources(&view.image, local) {
+                let id = view.ask(source, ClientRequest::AppliedIndex, context);
+                self.comparisons.insert(id, (context.now, None));
+            }
+        }
+        self.lease.covers(&view.image, local, context.now)
     }
 
     /// Returns true if the event was for the editor.
@@ -76,8 +112,13 @@ impl Editor {
         match message {
             Message::ClientResponse {
                 response: ClientResponse::AppliedIndex(broker, index),
-                ..
-            } => self.spread.note(*broker, *index),
+                id,
+            } => {
+                self.spread.note(*broker, *index);
+                if let Some((_, response)) = self.comparisons.get_mut(id) {
+                    *response = Some((*broker, *index));
+                }
+            }
             Message::ProposalResult {
                 id,
                 result: ProposalResult::Applied(outcome),

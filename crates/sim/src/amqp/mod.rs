@@ -35,12 +35,16 @@ struct View {
 }
 
 impl View {
-    fn ask(&self, broker: BrokerId, request: ClientRequest, context: &mut Context) {
-        let message = Message::ClientRequest {
-            id: context.fresh(),
-            request,
-        };
-        context.send(self.address, Site::Broker(broker), None, message);
+    /// Returns the id of the request.
+    fn ask(&self, broker: BrokerId, request: ClientRequest, context: &mut Context) -> u64 {
+        let id = context.fresh();
+        context.send(
+            self.address,
+            Site::Broker(broker),
+            None,
+            Message::ClientRequest { id, request },
+        );
+        id
     }
 }
 

@@ -1,7 +1,8 @@
 //! Exchanges, bindings, and queues as AMQP's clients declare them. Any broker serves every call.
 //!
-//! A change returns once every unfenced broker has it, and so does one that was made before. Calls
-//! outlast an election. A dropped call may still take effect, but leaves no consumer or claim.
+//! A change returns once no broker can route without it, and so does one that was made before.
+//! Calls outlast an election. A dropped call may still take effect, but leaves no consumer or
+//! claim.
 //!
 //! - `topology`: declares, deletes and binds exchanges
 //! - `stored`: declares and deletes stored queues
@@ -10,12 +11,14 @@
 //! - [`describe`]: lists for operators
 //! - `commit`: gathers edits into commands
 //! - `spread`: waits for the other brokers
+//! - `lease`: keeps this broker from routing by old bindings
 //! - `presence`: follows this broker's incarnation and its consumers
 
 mod attachment;
 mod claim;
 mod commit;
 pub mod describe;
+mod lease;
 mod presence;
 mod spread;
 mod stored;
@@ -31,13 +34,14 @@ use tidelog_cluster::route::{self, Envelope, Origin, Route};
 use tidelog_cluster::routing::{Edit, EditRequest, Vhost};
 use tidelog_metadata::Metadata;
 use tidelog_types::{ErrorCode, Refusal};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 pub use self::attachment::Attachment;
 pub use self::claim::Claim;
 use self::commit::{Commit, Committer, RightsCheck};
+use self::lease::LeaseKeeper;
 use self::presence::Presence;
 pub use self::presence::Tenure;
 use self::spread::SpreadWait;
@@ -70,6 +74,7 @@ struct Shared {
     presence: Arc<Presence>,
     committer: Committer,
     spread: Arc<SpreadWait>,
+    lease: Arc<LeaseKeeper>,
     /// Stands for the listener of a queue's owner, who has left.
     listener: Listener,
     settings: ExchangeSettings,
@@ -89,11 +94,13 @@ impl ExchangeService {
         let (committer, backlog) = Committer::new(replicas.resources());
         let presence = Arc::new(Presence::new(metadata.clone(), replicas));
         let spread = Arc::new(SpreadWait::new(metadata.clone()));
+        let lease = Arc::new(LeaseKeeper::new(metadata.clone()));
         let shared = Shared {
             queues,
             presence: Arc::clone(&presence),
             committer,
             spread: Arc::clone(&spread),
+            lease: Arc::clone(&lease),
             listener: Listener::for_clients("dead-letters", authorizer),
             settings,
             stop: stop.clone(),
@@ -103,6 +110,7 @@ impl ExchangeService {
                 () = stop.cancelled() => {}
                 () = presence.follow() => {}
                 () = spread.run() => {}
+                () = lease.run() => {}
                 () = backlog.run(&metadata, &presence) => {}
             }
         });
@@ -115,6 +123,19 @@ impl ExchangeService {
     /// below feature level 5.
     pub fn tenure(&self) -> Result<Tenure, Refusal> {
         self.shared.presence.tenure()
+    }
+
+    /// Returns a wait, unless the messages that have arrived so far may be routed at once (A3). The
+    /// wait also ends with this broker's session, after which routing fails.
+    pub fn lease_wait(&self) -> Option<impl Future<Output = ()> + Send + use<>> {
+        let arrival = Instant::now();
+        let shared = (!self.shared.lease.covers(arrival)).then(|| Arc::clone(&self.shared))?;
+        Some(async move {
+            while !shared.lease.soon_covers(arrival).await
+                && shared.queues.check_current().is_ok()
+                && !shared.stop.is_cancelled()
+            {}
+        })
     }
 
     /// Authorizes a publish, and finds its queues.

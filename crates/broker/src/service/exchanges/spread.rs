@@ -6,11 +6,11 @@ use std::time::Duration;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use tidelog_cluster::MetadataIndex;
-use tidelog_cluster::spread::Spread;
+use tidelog_cluster::spread::{LEASE_WAIT, Spread};
 use tidelog_metadata::Metadata;
 use tidelog_types::{BrokerId, Refusal};
 use tokio::sync::watch;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::{RETRY, unconfirmed};
 
@@ -40,8 +40,23 @@ impl SpreadWait {
         self.known.lock().may_confirm(&self.metadata.image(), index)
     }
 
-    /// Waits until each broker has the change at `index`, or is fenced.
+    /// Waits until no broker routes without the change at `index`.
     pub(super) async fn wait(&self, index: MetadataIndex) -> Result<(), Refusal> {
+        self.wait_for_healthy(index).await?;
+        let straggler = self.known.lock().straggler(&self.metadata.image(), index);
+        let Some(sick) = straggler else {
+            return self.wait_for_all(index).await;
+        };
+        timeout(LEASE_WAIT, self.wait_for_all(index))
+            .await
+            .unwrap_or_else(|_| {
+                self.known.lock().note(sick, index);
+                Ok(())
+            })
+    }
+
+    /// Waits until each broker has the change at `index`, or is fenced.
+    async fn wait_for_all(&self, index: MetadataIndex) -> Result<(), Refusal> {
         let mut rounds = self.rounds.subscribe();
         if !self.metadata.wait_for_index(index).await {
             return Err(unconfirmed());
@@ -73,7 +88,7 @@ impl SpreadWait {
             Ok(())
         };
         tokio::select! {
-            result = self.wait(index) => result,
+            result = self.wait_for_all(index) => result,
             result = Box::pin(without_sick) => result,
         }
     }

@@ -198,6 +198,9 @@ impl Letters {
                 partition,
             },
         );
+        if let Some(wait) = self.publisher.context().exchanges.lease_wait() {
+            wait.await;
+        }
         let (mut outcomes, mut pending, mut pacer) = (Outcomes::new(), Vec::new(), Pacer::start());
         for (record, cause) in records {
             pacer.pause().await;
