@@ -380,6 +380,12 @@ impl Metadata {
         at(wanted.turn).clone()
     }
 
+    /// Returns the bootstrap address, if there is only one, and it is not silent.
+    pub(crate) fn sole_bootstrap(&self) -> Option<&str> {
+        let [only] = &self.bootstrap[..] else { return None };
+        (!self.reachability.lock().is_silent(only, Instant::now())).then_some(only)
+    }
+
     fn is_looking(&self) -> bool {
         self.looks.lock().is_recent(Instant::now())
     }

@@ -7,7 +7,7 @@ use tidelog_types::QueueId;
 use tokio::time::Instant;
 
 use super::Admin;
-use super::retry::{LagRetry, is_unknown_queue};
+use super::retry::{LagRetry, QUEUE_ATTEMPT_TIMEOUT, is_unknown_queue};
 use crate::admin_types::queues::{
     DeadLetterPage, NewQueue, PeekPage, PeekState, QueueChange, QueueDeletion, QueueDescription,
     QueueDetails, QueueOverview, QueueSummary, RecordStatus, Redrive, RedriveCounts, RedriveStep,
@@ -18,10 +18,6 @@ use crate::queue_types::{
     Acknowledgement, MAX_ACKNOWLEDGEMENTS, ReceiveOptions, ReceivedMessages, RecordPosition,
 };
 use crate::wire::{queue_messages, queues as wire};
-
-/// Timeout for one broker, which may itself wait for a new coordinator. When it expires, another
-/// broker is tried.
-pub(super) const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// A call for a queue that does not exist fails with `GROUP_ID_NOT_FOUND`.
 impl Admin {
@@ -50,7 +46,7 @@ impl Admin {
     /// Like [`describe_queue`](Self::describe_queue), with rates, owner and related queues.
     pub async fn queue_details(&self, queue: &str) -> Result<QueueDetails> {
         let call = |channel, left| wire::describe(channel, queue, left);
-        self.call_for_queue(ATTEMPT_TIMEOUT, call).await
+        self.call_for_queue(QUEUE_ATTEMPT_TIMEOUT, call).await
     }
 
     /// Lists the queues that this client may describe, sorted by name. With a `topic`, lists only
@@ -76,7 +72,7 @@ impl Admin {
         let (mut queues, mut next) = (Vec::new(), String::new());
         loop {
             let page = |channel, left| wire::list(channel, topic, names_only, next.clone(), left);
-            let (more, token) = self.call_any_broker(ATTEMPT_TIMEOUT, page).await?;
+            let (more, token) = self.call_any_broker(QUEUE_ATTEMPT_TIMEOUT, page).await?;
             queues.extend(more);
             if token.is_empty() {
                 return Ok(queues);
@@ -88,7 +84,7 @@ impl Admin {
     /// Returns the state of one record in a queue. It changes nothing.
     pub async fn inspect_record(&self, queue: &str, position: &RecordPosition) -> Result<RecordStatus> {
         let call = |channel, left| wire::inspect(channel, queue, position, "", left);
-        self.call_for_queue(ATTEMPT_TIMEOUT, call).await
+        self.call_for_queue(QUEUE_ATTEMPT_TIMEOUT, call).await
     }
 
     /// Like [`inspect_record`](Self::inspect_record), by the MessageId that SQS's SendMessage
@@ -102,7 +98,7 @@ impl Admin {
             offset: u64::MAX,
         };
         let call = |channel, left| wire::inspect(channel, queue, nowhere, message_id, left);
-        self.call_for_queue(ATTEMPT_TIMEOUT, call).await
+        self.call_for_queue(QUEUE_ATTEMPT_TIMEOUT, call).await
     }
 
     /// Returns a page of a queue's unfinished messages. It locks nothing and changes no count, but
@@ -137,7 +133,7 @@ impl Admin {
     ) -> Result<DeadLetterPage> {
         let call =
             |channel, left| wire::dead_letters(channel, queue, reason.unwrap_or_default(), token, left);
-        self.call_for_queue(ATTEMPT_TIMEOUT, call).await
+        self.call_for_queue(QUEUE_ATTEMPT_TIMEOUT, call).await
     }
 
     /// Gives a queue's dead records new attempts, or discards them. `progress` gets the counts so
@@ -209,7 +205,7 @@ impl Admin {
     /// Returns the number of records that [`purge_queue`](Self::purge_queue) would finish.
     pub async fn preview_purge(&self, queue: &str) -> Result<u64> {
         let call = |channel, left| wire::purge(channel, queue, true, left);
-        self.call_for_queue(ATTEMPT_TIMEOUT, call).await
+        self.call_for_queue(QUEUE_ATTEMPT_TIMEOUT, call).await
     }
 
     /// Deletes a queue and its state. The topics do not change.
@@ -248,9 +244,16 @@ impl Admin {
         let longest_wait = options.wait.min(ReceiveOptions::MAX_WAIT);
         let mut tries = LagRetry::for_queues(self.timeout + longest_wait);
         let (began, mut attempt) = (Instant::now(), options.clone());
+        // A broker that freezes keeps its polls' messages until their locks end. So a caller that
+        // has chosen one broker, as the HTTP API has, is not exposed to the others.
+        let inner = &self.client.inner;
+        let mut chosen = inner.metadata.sole_bootstrap();
         loop {
-            let channel = self.client.inner.any_channel()?;
-            let timeout = tries.left().min(longest_wait + ATTEMPT_TIMEOUT);
+            inner.metadata.check_cluster()?;
+            let channel = chosen
+                .take()
+                .map_or_else(|| inner.any_channel(), |address| inner.connections.to(address))?;
+            let timeout = tries.left().min(longest_wait + QUEUE_ATTEMPT_TIMEOUT);
             match queue_messages::receive(channel, queue, attempt.clone(), timeout).await {
                 Ok(received) => return Ok(received),
                 Err(error) => tries.backoff(error).await?,
@@ -279,7 +282,7 @@ impl Admin {
         loop {
             let channel = self.client.inner.any_channel()?;
             let request = open.iter().map(|at| some[*at].clone()).collect();
-            let timeout = tries.left().min(ATTEMPT_TIMEOUT);
+            let timeout = tries.left().min(QUEUE_ATTEMPT_TIMEOUT);
             let call = |channel| queue_messages::acknowledge(channel, queue, request, timeout);
             let error = match self.client.inner.metadata.unless_sick(channel, call).await {
                 Ok(failures) => {

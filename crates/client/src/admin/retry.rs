@@ -20,6 +20,9 @@ const SHORTEST_ATTEMPT: Duration = Duration::from_millis(500);
 
 /// Time for which a call may fail before a warning with the reason is logged.
 const WARN_AFTER: Duration = Duration::from_secs(1);
+/// Timeout for one broker, which may itself wait for a new coordinator. When it expires, another
+/// broker is tried.
+pub(super) const QUEUE_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Retries with backoff until a deadline.
 pub(crate) struct Retry {
@@ -184,7 +187,8 @@ impl LagRetry {
         self.tries.pause(error).await
     }
 
-    /// Makes each attempt at the next broker. `attempt` is the timeout of one.
+    /// Makes each attempt at the next broker. `attempt` is the timeout of one. A short call also
+    /// leaves a broker that gets marked as sick.
     pub(super) async fn call_any_broker<T, F: Future<Output = Result<T>>>(
         mut self,
         client: &Client,
@@ -192,7 +196,14 @@ impl LagRetry {
         call: impl Fn(Channel, Duration) -> F,
     ) -> Result<T> {
         loop {
-            match call(client.inner.any_channel()?, self.left().min(attempt)).await {
+            let channel = client.inner.any_channel()?;
+            let calling = Box::pin(call(channel.clone(), self.left().min(attempt)));
+            let result = if [super::ATTEMPT_TIMEOUT, QUEUE_ATTEMPT_TIMEOUT].contains(&attempt) {
+                client.inner.metadata.unless_sick(channel, |_| calling).await
+            } else {
+                calling.await
+            };
+            match result {
                 Ok(response) => return Ok(response),
                 Err(error) => self.backoff(error).await?,
             }

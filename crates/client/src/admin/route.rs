@@ -5,7 +5,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::Admin;
-use super::queues::ATTEMPT_TIMEOUT;
+use super::retry::QUEUE_ATTEMPT_TIMEOUT;
 use crate::error::{Error, Result};
 use crate::record::{Header, Record};
 use crate::wire::queues as wire;
@@ -42,10 +42,8 @@ impl Admin {
     }
 
     async fn locate_queue(&self, queue: &str, headers: Option<&[Header]>) -> Result<(String, bool)> {
-        let metadata = &self.client.inner.metadata;
-        let call =
-            |channel, left| metadata.unless_sick(channel, move |to| wire::locate(to, queue, headers, left));
-        self.call_for_queue(ATTEMPT_TIMEOUT, call).await
+        let call = |channel, left| wire::locate(channel, queue, headers, left);
+        self.call_for_queue(QUEUE_ATTEMPT_TIMEOUT, call).await
     }
 }
 

@@ -15,7 +15,7 @@ use crate::error::{Error, ErrorKind};
 /// Time after a mark for which brokers may still name the sick one as a coordinator. If they do so
 /// later, it has no successor.
 const MARK_SPREAD: Duration = Duration::from_millis(500);
-/// Time without activity after which a stream causes no looks. Only pings then guard it.
+/// Time without activity after which a fetch causes no looks. Only pings then guard it.
 const IDLE_AFTER: Duration = Duration::from_secs(10);
 
 impl Metadata {
@@ -37,16 +37,18 @@ impl Metadata {
 
     /// Looks if a stream that owes no response has lately fallen quiet. Returns when to call again.
     pub(crate) fn look_if_quiet(&self, active_at: Instant, now: Instant) -> Option<Instant> {
+        (now < active_at + IDLE_AFTER).then(|| self.look_while_quiet(active_at, now))
+    }
+
+    /// Like [`Self::look_if_quiet`], however long the stream is idle.
+    pub(crate) fn look_while_quiet(&self, active_at: Instant, now: Instant) -> Instant {
         if now < active_at + STEADY {
-            return Some(active_at + STEADY);
-        }
-        if now >= active_at + IDLE_AFTER {
-            return None;
+            return active_at + STEADY;
         }
         if self.looks.lock().take_idle(now) {
             self.request_refresh();
         }
-        Some(now + STEADY)
+        now + STEADY
     }
 
     /// True if the broker at `address` is marked as sick, or may be that broker.

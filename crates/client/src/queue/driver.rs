@@ -195,13 +195,13 @@ impl Driver {
                 return Err(unanswered("the worker's requests", STALL_TIMEOUT));
             }
             let look_at = match stalled_since {
-                Some(since) => Some(metadata.look_if_late(since, now)),
-                None => metadata.look_if_quiet(active_at, now),
+                Some(since) => metadata.look_if_late(since, now),
+                None => metadata.look_while_quiet(active_at, now),
             };
             // Waking early is harmless, and cheaper than moving the timer for each message.
             let wake = next_sweep
                 .into_iter()
-                .chain(look_at)
+                .chain([look_at])
                 .fold(give_up.min(now + PULSE), Instant::min);
             if wake < timer.deadline() || timer.deadline() <= now {
                 timer.as_mut().reset(wake);
