@@ -183,6 +183,7 @@ pub fn may_owe(image: &ClusterImage, queue: &QueueImage) -> bool {
         .as_ref()
         .and_then(|name| image.topic_by_name(name));
     image.feature_level >= SIXTH
+        && !mutant::is_on(Mutant::EndWhileOwing)
         && (topic.is_some() || settings.dead_letter_exchange.is_some())
         && queue.topics.iter().any(|own| image.topic(own.id).is_some())
 }

@@ -98,6 +98,7 @@ impl Checker {
             EventKind::Queue { .. }
                 | EventKind::IdsSent { .. }
                 | EventKind::Transaction(_)
+                | EventKind::Accounted(_)
                 | EventKind::Amqp(_)
                 | EventKind::Bucket(_)
         ) {

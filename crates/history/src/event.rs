@@ -6,13 +6,14 @@
 //! internals. If a history lacks the events that an invariant needs, that invariant is trivially
 //! satisfied.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tidelog_types::sickness::Sickness;
 use tidelog_types::{
     BrokerEpoch, BrokerId, DirectoryId, EpochEntry, LeaderEpoch, Offset, PartitionRegistration,
-    ProducerState, RecordOffset, TopicId, TopicIdPartition,
+    ProducerState, QueueId, RecordOffset, TopicId, TopicIdPartition,
 };
 
 use crate::amqp_event::AmqpEvent;
@@ -278,6 +279,9 @@ pub enum EventKind {
     /// An event of a transactional producer, a committed reader, or a log that they use.
     Transaction(Box<TransactionEvent>),
 
+    /// A queue's coordinator has applied a decision.
+    Accounted(Box<Account>),
+
     // ---- AMQP
     /// An event of a channel, or of the routing.
     Amqp(Box<AmqpEvent>),
@@ -524,6 +528,23 @@ pub struct QueueRules {
     pub drops_dead: bool,
     pub is_ordered: bool,
     pub labels: LabelScheme,
+}
+
+/// The records that one decision moves, in the partitions of a queue that it touches.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Account {
+    pub queue: QueueId,
+    /// The waiting, held and dead records from before, and those that enter. It is a range if a
+    /// filtered queue passes over records without scanning them.
+    pub taken: RangeInclusive<u64>,
+    /// The waiting, held and dead records afterwards.
+    pub open: u64,
+    /// The rise of the queue's counts of accepted, dead-lettered and dropped records.
+    pub ended: u64,
+    /// A record that waited for its dead-letter exchange before the decision.
+    pub debt: Option<Place>,
+    /// True if the decision removes a deleted queue's list.
+    pub is_last: bool,
 }
 
 /// A record as a worker got it.

@@ -89,6 +89,7 @@ invariants! {
     Q11: "in a healed cluster whose workers accept, only dead records remain",
     Q12: "retention by age deletes nothing that a holding queue has open, also after a redrive",
     Q13: "no grant passes over a record that it could take and that ranks higher",
+    Q14: "each record that leaves a queue is counted once, and a deletion drops no dead letter",
     T1: "after healing, committed readers have all of a transaction or nothing, as its producer learned",
     T2: "committed readers never get a record of a transaction that is open or aborted",
     T3: "once a new instance has begun, nothing of an older one takes effect",

@@ -72,6 +72,7 @@ mod q10_ids_stored_once;
 mod q11_all_worked_off;
 mod q12_retention_waits;
 mod q13_urgent_first;
+mod q14_all_counted;
 mod t01_all_or_nothing;
 mod t02_only_committed;
 mod t03_one_instance;
@@ -168,6 +169,7 @@ checks! {
     Q11: q11_all_worked_off::AllWorkedOff,
     Q12: q12_retention_waits::RetentionWaits,
     Q13: q13_urgent_first::UrgentFirst,
+    Q14: q14_all_counted::AllCounted,
     T1: t01_all_or_nothing::AllOrNothing,
     T2: t02_only_committed::OnlyCommitted,
     T3: t03_one_instance::OneInstance,

@@ -257,6 +257,7 @@ impl EventKind {
                     List(partitions)
                 )
             }
+            Self::Accounted(account) => write!(f, "{account:?}"),
             Self::Amqp(event) => write!(f, "AMQP: {event:?}"),
             Self::Bucket(event) => write!(f, "bucket: {event}"),
             Self::Transaction(event) => write!(f, "transactions: {event:?}"),

@@ -18,9 +18,9 @@ use crate::limits::Limits;
 use crate::meter;
 use crate::partition::{Partition, Source};
 use crate::queue::Queue;
-use crate::record::{Change, Entry, Key, Record};
+use crate::record::{Bounds, Change, Entry, Key, Record};
 use crate::refusals;
-use crate::report::Backlog;
+use crate::report::{Backlog, Totals};
 use crate::schedule::Circumstances;
 use crate::shares::Shares;
 use crate::unsent::UnsentLocks;
@@ -180,6 +180,20 @@ impl Coordinator {
             partitions.map(move |(&partition, own)| (Place { queue, partition }, own.arrivals.counted_end))
         });
         places.collect()
+    }
+
+    /// Returns what a queue has counted since this coordinator's start.
+    pub fn totals(&self, queue: QueueId) -> Totals {
+        self.queues
+            .get(&queue)
+            .map(|queue| queue.totals)
+            .unwrap_or_default()
+    }
+
+    /// Returns a partition's bounds, and its entries by their last offsets. Some may be void.
+    pub fn list(&self, place: Place) -> Option<(Bounds, &BTreeMap<Offset, Entry>)> {
+        let partition = self.queues.get(&place.queue)?.partitions.get(&place.partition)?;
+        Some((partition.bounds?, partition.list.entries()))
     }
 
     pub fn queue_count(&self) -> usize {

@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
+use tidelog_cluster::queue::QueueSettings;
 use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{LeaderEpoch, Offset, TopicIdPartition};
 
 use crate::command::{Acknowledgement, AuditResult, CopyResult, Handout, Outcome, Request};
+use crate::drops::DropReason;
 use crate::ids::{Grant, Span};
 use crate::limits::REPLICATION_WAIT;
 
@@ -111,4 +113,13 @@ pub fn failed_copy(is_lasting: bool) -> Option<CopyResult> {
         return Some(CopyResult::Missing);
     }
     is_lasting.then_some(CopyResult::Refused)
+}
+
+/// Returns what to report about a dead letter that no queue of its exchange took.
+pub const fn untaken_letter(settings: &QueueSettings, reason: DropReason) -> CopyResult {
+    if settings.awaits_route {
+        CopyResult::Deferred
+    } else {
+        CopyResult::Dropped(reason)
+    }
 }

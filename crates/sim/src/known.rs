@@ -13,7 +13,7 @@ use crate::recorder::FailureKind::Invariant as By;
 
 /// A seed that catches each mutant, and the resulting failure. A panic also counts as
 /// caught.
-pub const KNOWN: [(Mutant, u64, FailureKind); 109] = [
+pub const KNOWN: [(Mutant, u64, FailureKind); 111] = [
     (Mutant::AcknowledgeBeforeSync, 0, By(Invariant::P18)),
     (Mutant::CountUnsyncedLeader, 0, By(Invariant::P18)),
     (Mutant::ResumeOldEpoch, 0, By(Invariant::P20)),
@@ -103,6 +103,8 @@ pub const KNOWN: [(Mutant, u64, FailureKind); 109] = [
     (Mutant::ConfirmFirstCopy, 1_000_000_000, By(Invariant::A1)),
     (Mutant::RetryWithoutSequence, 1_000_000_000, By(Invariant::A2)),
     (Mutant::BindOkEarly, 1_000_000_002, By(Invariant::A3)),
+    (Mutant::DropUncounted, 1_000_000_000, By(Invariant::Q14)),
+    (Mutant::EndWhileOwing, 1_000_000_000, By(Invariant::Q14)),
     (Mutant::RouteWithoutLease, 1_000_000_000, By(Invariant::A3)),
     (Mutant::CloseBeforeFlush, 1_000_000_000, By(Invariant::A4)),
     (Mutant::CreditTwice, 1_000_000_000, By(Invariant::A5)),
@@ -247,6 +249,7 @@ pub const fn own(mutant: Mutant) -> Option<Invariant> {
         Mutant::KeepOldHold => Some(Invariant::Q12),
         Mutant::EndMoveEarly => Some(Invariant::P41),
         Mutant::KeepRemovedReplica => Some(Invariant::P40),
+        Mutant::EndWhileOwing | Mutant::DropUncounted => Some(Invariant::Q14),
         Mutant::ConfirmFirstCopy => Some(Invariant::A1),
         Mutant::RetryWithoutSequence => Some(Invariant::A2),
         Mutant::BindOkEarly | Mutant::RouteWithoutLease => Some(Invariant::A3),
@@ -279,7 +282,9 @@ pub fn needs_queues(mutant: Mutant) -> bool {
 
 /// True if only a run with AMQP can catch the mutant.
 pub fn needs_amqp(mutant: Mutant) -> bool {
-    own(mutant).is_some_and(|invariant| (Invariant::A1..=Invariant::A7).contains(&invariant))
+    own(mutant).is_some_and(|invariant| {
+        (Invariant::A1..=Invariant::A7).contains(&invariant) || invariant == Invariant::Q14
+    })
 }
 
 /// The mutants that only a run with transactions can catch.

@@ -172,6 +172,14 @@ pub struct RunStats {
     pub expired_queues: u64,
     /// Queues that a client deleted, or that went with their last consumer.
     pub deleted_queues: u64,
+    /// Records that a time to live dropped.
+    pub dropped_by_ttl: u64,
+    /// Records that a length limit dropped.
+    pub dropped_by_length: u64,
+    /// Records that ended with their queue.
+    pub dropped_with_queue: u64,
+    /// Dead letters that a deleted queue sent.
+    pub letters_after_deletion: u64,
     /// Changes of the routing that were confirmed without a sick broker.
     pub passed_brokers: u64,
     pub unclean_elections: u64,
@@ -323,6 +331,10 @@ impl RunStats {
             ("AMQP: entries evicted", &mut self.evictions),
             ("AMQP: queues expired", &mut self.expired_queues),
             ("AMQP: queues deleted", &mut self.deleted_queues),
+            ("records dropped by a TTL", &mut self.dropped_by_ttl),
+            ("records dropped by a length limit", &mut self.dropped_by_length),
+            ("records dropped with their queue", &mut self.dropped_with_queue),
+            ("dead letters of deleted queues", &mut self.letters_after_deletion),
             ("edits confirmed without a sick broker", &mut self.passed_brokers),
             ("bucket: unclean elections", &mut self.unclean_elections),
             ("bucket: segments", &mut self.segments),

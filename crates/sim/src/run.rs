@@ -251,6 +251,12 @@ impl World {
             .ok_or_else(|| late("the group is not handed everything"))?;
         }
         self.settle_queues(&ends);
+        self.wait(WORKED_OFF_WITHIN, |world| {
+            world
+                .newest_image()
+                .is_some_and(|image| !image.queues.values().any(|queue| queue.is_ending()))
+        })
+        .ok_or_else(|| late("a deleted queue does not end"))?;
         self.settle_transactions()?;
         let until = self.context.now + Duration::from_secs(3);
         self.run_until(until);

@@ -506,6 +506,9 @@ fn draw_workloads(seed: u64, random: &mut Random) -> Config {
     if let Some(queues) = config.queues.as_mut().filter(|_| seed % 8 == 7) {
         queues.add_ranking(&mut Random::new(!seed));
     }
+    if let Some(queues) = config.queues.as_mut().filter(|_| seed % 32 == 19) {
+        queues.add_length(&mut Random::new(!seed));
+    }
     config
 }
 

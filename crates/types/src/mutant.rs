@@ -287,6 +287,10 @@ pub enum Mutant {
     RetryWithoutSequence,
     /// A3: a binding is confirmed before all brokers have it.
     BindOkEarly,
+    /// Q14: a queue drops dead records without counting them.
+    DropUncounted,
+    /// Q14: a deleted queue ends before it has sent its dead letters.
+    EndWhileOwing,
     /// A3: a broker routes without asking whether its metadata is current.
     RouteWithoutLease,
     /// A4: a channel closes before its publishes and acknowledgements are replicated.
@@ -391,7 +395,7 @@ mod switched {
 
     impl Mutant {
         /// All defined mutants.
-        pub const ALL: [Self; 159] = [
+        pub const ALL: [Self; 161] = [
             Self::AcknowledgeBeforeSync,
             Self::CountUnsyncedLeader,
             Self::ResumeOldEpoch,
@@ -522,6 +526,8 @@ mod switched {
             Self::ConfirmFirstCopy,
             Self::RetryWithoutSequence,
             Self::BindOkEarly,
+            Self::DropUncounted,
+            Self::EndWhileOwing,
             Self::RouteWithoutLease,
             Self::CloseBeforeFlush,
             Self::CreditTwice,
@@ -687,6 +693,8 @@ mod switched {
                 Self::ConfirmFirstCopy => "mutant:confirm-first-copy",
                 Self::RetryWithoutSequence => "mutant:retry-without-sequence",
                 Self::BindOkEarly => "mutant:bind-ok-early",
+                Self::DropUncounted => "mutant:drop-uncounted",
+                Self::EndWhileOwing => "mutant:end-while-owing",
                 Self::RouteWithoutLease => "mutant:route-without-lease",
                 Self::CloseBeforeFlush => "mutant:close-before-flush",
                 Self::CreditTwice => "mutant:credit-twice",

@@ -169,9 +169,12 @@ impl Progress {
         let mut passing = None;
         for (offset, outcome) in forwarder.forward(source, records).await? {
             match outcome {
-                Ok(CopyResult::Dropped(reason)) if source.0.settings.awaits_route => {
-                    self.copies.push((offset, CopyResult::Deferred));
-                    self.error = Some(deferral(reason));
+                Ok(CopyResult::Dropped(reason)) => {
+                    let result = dispatch::untaken_letter(&source.0.settings, reason);
+                    self.copies.push((offset, result));
+                    if result == CopyResult::Deferred {
+                        self.error = Some(deferral(reason));
+                    }
                 }
                 Ok(result) => self.copies.push((offset, result)),
                 Err(error) if error.code.is_retriable() => passing = Some(error),

@@ -68,6 +68,7 @@ mod q10_ids_stored_once;
 mod q11_all_worked_off;
 mod q12_retention_waits;
 mod q13_urgent_first;
+mod q14_all_counted;
 mod t01_all_or_nothing;
 mod t02_only_committed;
 mod t03_one_instance;
@@ -180,6 +181,7 @@ each! {
     q11_all_worked_off: Q11,
     q12_retention_waits: Q12,
     q13_urgent_first: Q13,
+    q14_all_counted: Q14,
     t01_all_or_nothing: T1,
     t02_only_committed: T2,
     t03_one_instance: T3,

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{ErrorCode, Offset, Refusal, TopicIdPartition};
 
 use super::choose::Stock;
@@ -117,6 +118,10 @@ impl<'a> Builder<'a> {
             .take(STEP_ENTRIES)
             .map(|last| list.get(*last))
         {
+            if mutant::is_on(Mutant::DropUncounted) {
+                self.list(id).set(span, None);
+                continue;
+            }
             let reason = state.dead.map_or(DropReason::Discarded, DropReason::from);
             self.finish(id, span, state, Exit::Drop(reason));
         }

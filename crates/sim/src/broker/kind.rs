@@ -77,6 +77,9 @@ pub(super) trait Kind: Sized + 'static {
     ) {
     }
 
+    /// Called after the executor has learned of that batch.
+    fn applied(_events: &mut Self::Events, _executor: &Executor<Self::Machine>, _context: &mut Context) {}
+
     /// Called when the records below `end` are replicated.
     fn replicated(_events: &mut Self::Events, _end: Offset, _context: &mut Context) {}
 }

@@ -39,7 +39,12 @@ impl Process {
         let mut routing = RoutingState {
             index: image.index.0,
             unfenced: unfenced.map(|broker| (broker.id, broker.epoch)).collect(),
-            queues: image.queues.keys().copied().collect(),
+            queues: image
+                .queues
+                .values()
+                .filter(|queue| !queue.is_ending())
+                .map(|queue| queue.id)
+                .collect(),
             ..RoutingState::default()
         };
         for (entry, _) in image.routing.entries() {

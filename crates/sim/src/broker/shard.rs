@@ -606,6 +606,7 @@ impl Process {
         });
         K::appended(&mut shard.events, executor, places.zip(&records), context);
         executor.appended(count, end);
+        K::applied(&mut shard.events, executor, context);
     }
 
     fn advance_shard<K: Kind>(

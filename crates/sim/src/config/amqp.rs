@@ -35,14 +35,32 @@ impl AmqpConfig {
     }
 }
 
+/// True if the declared queue with this id has a dead-letter exchange.
+pub(crate) const fn has_letters(queue: QueueId) -> bool {
+    queue.0.as_bytes()[0].is_multiple_of(2)
+}
+
 /// Draws a queue with its own topic. It is auto-delete, expires, or both.
 pub(crate) fn draw_queue(name: GroupId, id: u64, random: &mut Random) -> CreateQueue {
     let (id, kind) = (u128::from(id).to_le_bytes(), random.below(3));
-    let expires = (
-        "x-expires".to_owned(),
-        Value::Integer(random.between(300, 3000) as i64),
-    );
-    let arguments = (kind > 0).then_some(expires).into_iter().collect();
+    let queue_id = QueueId::from_slice(&id).expect("sixteen bytes");
+    let is_quorum = kind == 2 && has_letters(queue_id);
+    let (has_ttl, has_length) = (random.per_mille(600), random.per_mille(600));
+    let mut number = |low, high| Value::Integer(random.between(low, high) as i64);
+    let arguments = [
+        ("x-expires", kind > 0, number(300, 3000)),
+        ("x-message-ttl", has_ttl || is_quorum, number(1, 1000)),
+        ("x-max-length", has_length && !is_quorum, number(0, 4)),
+        ("x-dead-letter-exchange", has_letters(queue_id), "letters".into()),
+        ("x-queue-type", is_quorum, "quorum".into()),
+        ("x-overflow", is_quorum, "reject-publish".into()),
+        ("x-dead-letter-strategy", is_quorum, "at-least-once".into()),
+    ];
+    let arguments = arguments
+        .into_iter()
+        .filter(|(_, is_set, _)| *is_set)
+        .map(|(name, _, value)| (name.to_owned(), value))
+        .collect();
     let declaration = QueueDeclaration::new(&Vhost::default(), name.as_str(), true, kind < 2, &arguments);
     let declaration = declaration.expect("the arguments are drawn within their ranges");
     let topic = CreateTopic {
@@ -57,7 +75,7 @@ pub(crate) fn draw_queue(name: GroupId, id: u64, random: &mut Random) -> CreateQ
         creator: None,
     };
     CreateQueue {
-        queue_id: QueueId::from_slice(&id).expect("sixteen bytes"),
+        queue_id,
         name,
         topics: Vec::new(),
         configs: declaration.configs(tidelog_cluster::FeatureLevel::NEWEST),

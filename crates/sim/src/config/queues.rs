@@ -129,6 +129,16 @@ impl QueuesConfig {
         self.work.labels = labels;
     }
 
+    /// Limits the length of the first queue.
+    pub(crate) fn add_length(&mut self, random: &mut Random) {
+        let length = random.between(5, 100);
+        self.work
+            .creation
+            .configs
+            .insert(configs::MAX_LENGTH.to_owned(), length.to_string());
+        self.work.settings.max_length = Some(length);
+    }
+
     pub(crate) fn all(&self) -> impl Iterator<Item = &QueueSpec> {
         [&self.work].into_iter().chain(&self.dead_letters)
     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use tidelog_cluster::MetadataIndex;
 use tidelog_share::command::{CopyResult, DeadLetters};
 use tidelog_share::holds::Holds;
 use tidelog_share::scan::Scan;
@@ -22,6 +23,8 @@ pub(in crate::broker) struct QueueWork {
     /// The calls of other brokers that wait at this leader.
     pub(super) parked: Vec<ParkedCall>,
     pub(super) holds: Holds,
+    /// The time of the next look at deleted queues.
+    pub(super) look_at: Duration,
 }
 
 /// The reason for a call. A job names the shard that started it.
@@ -38,6 +41,8 @@ pub(super) enum Purpose {
         Vec<(Offset, CopyResult)>,
         Vec<Offset>,
     ),
+    /// Holds the index of the queue's deletion.
+    End(Place, MetadataIndex),
     /// Holds the number of the question, and the offset that it asks about.
     Hold(TopicIdPartition, (u64, Offset)),
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidelog_cluster::ClusterImage;
+use tidelog_cluster::queue::QueueImage;
 use tidelog_coordinator::{Executor, Machine};
 use tidelog_history::Invariant;
 use tidelog_history::event::{self, QueueEvent};
@@ -12,10 +13,12 @@ use tidelog_share::command::{CopyResult, DeadLetters, Task};
 use tidelog_share::record::Change;
 use tidelog_share::scan::Scan;
 use tidelog_share::{
-    Command, Coordinator, Effect, Limits, Place, Record, Reply, Request, RequestId, Span, dispatch,
+    Command, Coordinator, DropReason, Effect, Limits, Place, Record, Reply, Request, RequestId, Span,
+    dispatch,
 };
 use tidelog_types::{BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionIndex, QueueId, Refusal, TopicId};
 
+use super::accounts::Accounts;
 use super::calls::{Purpose, no_leader};
 use crate::broker::Process;
 use crate::broker::kind::Kind;
@@ -48,6 +51,7 @@ pub(in crate::broker) struct Jobs {
     scans: BTreeMap<Place, u64>,
     /// The queue and the grant of each request for records.
     grants: BTreeMap<RequestId, (QueueId, u64)>,
+    accounts: Accounts,
 }
 
 impl Kind for Queues {
@@ -153,17 +157,30 @@ impl Kind for Queues {
             .eq(machine.stored().map(as_stored))
     }
 
+    fn applied(jobs: &mut Jobs, executor: &Executor<Coordinator>, context: &mut Context) {
+        jobs.accounts.end(executor.machine(), executor.log_end(), context);
+    }
+
+    fn replicated(jobs: &mut Jobs, end: Offset, context: &mut Context) {
+        jobs.accounts.replicated(end, context);
+    }
+
     fn appended<'a>(
-        _: &mut Jobs,
+        jobs: &mut Jobs,
         executor: &Executor<Coordinator>,
         records: impl Iterator<Item = (RecordPosition, &'a Record)>,
         context: &mut Context,
     ) {
+        let records: Vec<_> = records.map(|(_, record)| record).collect();
+        if let Some(command) = executor.in_progress() {
+            jobs.accounts
+                .begin(executor.machine(), command, &records, context);
+        }
         if let Some(&Command::Tend(queue, Task::Grant)) = executor.in_progress()
             && let Some(spec) = context.config.queues().find(queue)
             && spec.labels.max_priority > 0
         {
-            let places = records.flat_map(|(_, record)| locked(record)).collect();
+            let places = records.into_iter().flat_map(locked).collect();
             context.record_of_queue(queue, QueueEvent::Locked(places));
         }
         if let Some(Command::TakeOver {
@@ -198,7 +215,9 @@ impl Process {
         let QueueCall::Decide(queue, request) = call else {
             return self.serve_queue(caller, call, context);
         };
-        let shard = context.config.queues().queue(queue).state_partition().partition;
+        // A declared queue has the same coordinator as the queue of work.
+        let all = context.config.queues();
+        let shard = all.find(queue).unwrap_or(&all.work).state_partition().partition;
         if let Request::Acquire(acquire) = &request {
             let id = RequestId(self.next_request::<Queues>());
             if let Some(jobs) = self.jobs(shard) {
@@ -233,6 +252,7 @@ impl Process {
             self.queue_call_ended(id, None, context);
         }
         self.serve_parked(None, context);
+        self.look_at_endings(context);
     }
 
     /// Handles the response to one of this broker's calls, or its timeout.
@@ -279,6 +299,7 @@ impl Process {
                     (false, true) => {}
                 }
             }
+            (Purpose::End(place, since), answer) => self.advance_ending(place, since, answer.ok(), context),
             (Purpose::Late(shard, command), _) => self.submit_to_shard::<Queues>(shard, command, context),
             (Purpose::Audit(shard, place, job, offsets), answer) => {
                 let result = match answer {
@@ -378,6 +399,15 @@ impl Process {
             let error = copies.is_empty().then(no_leader);
             return self.end_copy(shard, &letters, copies, error, context);
         }
+        if letters.topic.is_none() {
+            let queue = self.applied.image.queues.get(&letters.place.queue);
+            copies.extend(
+                found
+                    .into_iter()
+                    .filter_map(|offset| Some((offset, forward(queue?, context)))),
+            );
+            return self.end_copy(shard, &letters, copies, None, context);
+        }
         let Some((leader, leader_epoch)) = self.leader_of(dead_letter_partition()) else {
             let topic = letters.topic.as_ref();
             let is_deleted = topic.is_some_and(|name| self.applied.image.topic_by_name(name).is_none());
@@ -433,4 +463,16 @@ fn locked(record: &Record) -> impl Iterator<Item = event::Place> {
 fn failed_copies(offsets: &[Offset], is_lasting: bool) -> impl Iterator<Item = (Offset, CopyResult)> {
     let result = dispatch::failed_copy(is_lasting);
     offsets.iter().filter_map(move |offset| Some((*offset, result?)))
+}
+
+/// Stands for a dead-letter exchange, whose queue is often missing or full until the cluster heals.
+fn forward(queue: &QueueImage, context: &mut Context) -> CopyResult {
+    let obstacle = context
+        .random
+        .pick(&[DropReason::NoRoute, DropReason::TargetFull]);
+    if let Some(reason) = obstacle.filter(|_| !context.is_healed() && context.random.per_mille(700)) {
+        return dispatch::untaken_letter(&queue.settings, reason);
+    }
+    context.history.stats.letters_after_deletion += u64::from(queue.is_ending());
+    CopyResult::Forwarded
 }

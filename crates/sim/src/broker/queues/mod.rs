@@ -5,8 +5,10 @@
 //! - `holds`: retention that waits for queues
 //! - `calls`: the calls to other brokers that await their responses
 
+mod accounts;
 mod calls;
 mod coordinator;
+mod ending;
 mod holds;
 mod leader;
 
