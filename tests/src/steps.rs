@@ -2,6 +2,7 @@
 
 pub mod backup;
 pub mod bucket;
+pub mod bystanders;
 pub mod compaction;
 pub mod health;
 pub mod kafka;

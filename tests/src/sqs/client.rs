@@ -43,6 +43,13 @@ impl SqsClient {
         })
     }
 
+    /// Sends every request to the broker with this id.
+    #[must_use]
+    pub fn only_at(mut self, id: u32) -> Self {
+        self.addresses = vec![self.addresses.swap_remove(id as usize - 1)];
+        self
+    }
+
     pub fn log_in(&mut self, id: &str, secret: &str) {
         let (id, secret) = (id.to_owned(), secret.to_owned());
         self.key = Some(Key { id, secret });

@@ -4,20 +4,23 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use futures::future::try_join_all;
 use tidelog_client::{Client, NewQueue, NewTopic, OffsetReset, Producer, Record};
+use tidelog_tests::amqp::methods::{DEAD_LETTER_EXCHANGE, Flag, bind, declare, declare_with, reject, text};
 use tidelog_tests::cluster::api::Api;
 use tidelog_tests::cluster::{Cluster, READY, http_get};
 use tidelog_tests::program::{Program, stderr};
 use tidelog_tests::scenario::in_sync;
 use tidelog_tests::stalls::Stalls;
-use tidelog_tests::wait;
+use tidelog_tests::steps::bystanders::{self, Bystander};
+use tidelog_tests::{amqp, wait};
 use tokio::time::timeout;
 
 const TOPIC: &str = "orders";
 const TIMEOUT: Duration = Duration::from_mins(2);
 
 async fn start() -> Result<(Cluster, Client)> {
-    let mut cluster = Cluster::prepare(3, false, &[])?;
+    let mut cluster = Cluster::prepare(3, false, &bystanders::LISTEN)?;
     for id in 1..=3 {
         let broker = cluster.broker(id);
         broker.set_env("TIDELOG__REPLICATION__SESSION_MS", "300000");
@@ -118,4 +121,46 @@ async fn stuttering_broker_joins_again_when_another_dies() -> Result<()> {
     send(&producer, 1).await?;
     cluster.broker(1 + victim % 3).kill()?;
     send(&producer, 2).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn frozen_broker_holds_up_no_bystander_and_thaws_with_the_new_bindings() -> Result<()> {
+    let (mut cluster, client) = start().await?;
+    let (mut subscriber, mut all) = bystanders::prepare(&cluster, 3, 1).await?;
+    let mut other = amqp::connect(&cluster, 1).await?;
+    let letters = [(DEAD_LETTER_EXCHANGE, bystanders::BROADCASTS.into())];
+    other.call(declare_with("jobs", Flag::Durable, &letters)).await?;
+    ensure!(!subscriber.offer("amq.direct", "late", "early").await?);
+    let frozen = Stalls::freeze(cluster.broker(3).pid().context("a process")?)?;
+    // On a busy machine, the mark may take longer than a bystander's call may.
+    send(&client.producer().build().await?, 0).await?;
+    other.put("", "jobs", "letter").await?;
+    let job = other.take("jobs").await?;
+    other.call(reject(job.tag)).await?;
+    try_join_all(all.iter_mut().map(Bystander::round)).await?;
+    other
+        .call_all([declare("late", Flag::Durable), bind("amq.direct", "late", "late")])
+        .await?;
+    let counts = wait::until("the counts", TIMEOUT, async || {
+        client
+            .admin()
+            .describe_queue("jobs")
+            .await?
+            .summary
+            .counts
+            .context("none")
+    })
+    .await?;
+    assert_eq!(counts.dead, 1, "a letter must wait for its only queue");
+
+    subscriber.publish("amq.direct", "late", &text("thawed")).await?;
+    drop(frozen);
+    subscriber.until_unconfirmed(0).await?;
+    assert_eq!(other.take("late").await?.text(), "thawed");
+    let mut missing = vec!["letter", "m"];
+    while !missing.is_empty() {
+        let body = subscriber.delivery().await?.text();
+        missing.retain(|text| *text != body);
+    }
+    Ok(())
 }

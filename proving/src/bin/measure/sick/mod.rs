@@ -1,6 +1,7 @@
 //! Measures how many records are late while one of three brokers is sick, beside other systems.
 
 mod brokers;
+mod bystanders;
 mod fault;
 mod load;
 mod rows;
@@ -33,6 +34,9 @@ pub(crate) struct Options {
     /// Only these systems. Tidelog's client and librdkafka load one cluster at the same time
     #[arg(long, value_enum, value_delimiter = ',', value_name = "SYSTEM")]
     only: Vec<System>,
+    /// Only the clients of AMQP, SQS and HTTP, beside a frozen broker. This needs no root
+    #[arg(long, conflicts_with_all = ["only", "fault"])]
+    bystanders: bool,
     /// Only these faults
     #[arg(long, value_enum, value_delimiter = ',')]
     fault: Vec<Fault>,
@@ -58,6 +62,10 @@ struct Run<'a> {
 
 pub(crate) async fn measure(options: &Options) -> Result<()> {
     let systems = chosen(&options.only);
+    let bystanders = bystanders::measure(&options.victim, Duration::from_secs(options.seconds));
+    if options.bystanders {
+        return bystanders.await;
+    }
     let Some(load_program) = &options.load_program else {
         return enter_namespace(&systems).await;
     };
@@ -77,6 +85,9 @@ pub(crate) async fn measure(options: &Options) -> Result<()> {
     }
     let is_complete = results.iter().all(Option::is_some);
     rows::print_aims(&results.into_iter().flatten().flatten().collect::<Vec<_>>());
+    if options.only.is_empty() && options.fault.is_empty() {
+        bystanders.await?;
+    }
     ensure!(
         is_complete,
         "not all cases could be measured; the errors are above"

@@ -13,7 +13,7 @@ pub(super) const HEAD: &str = "| system | fault | victim | late | late, others' 
     | longest wait, others' logs | notes |\n| --- | --- | --- | --- | --- | --- | --- | --- |";
 const MAX_LATE_PERCENT: f64 = 5.0;
 const MAX_FOLLOWER_WAIT_S: f64 = 0.5;
-const MAX_LEADER_WAIT_S: f64 = 2.0;
+pub(super) const MAX_LEADER_WAIT_S: f64 = 2.0;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct Case {
