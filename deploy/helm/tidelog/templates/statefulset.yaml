@@ -153,8 +153,9 @@ spec:
           # With plain /readyz, an update would stop the next broker before this one has caught up.
           readinessProbe:
             httpGet: {path: "/readyz?synced", port: http, scheme: {{ $scheme }}}
-            periodSeconds: 2
-            timeoutSeconds: 5
+            periodSeconds: 1
+            timeoutSeconds: 2
+            failureThreshold: 2
           volumeMounts:
             - {name: data, mountPath: /var/lib/tidelog}
       {{- if $bucketSecret }}
