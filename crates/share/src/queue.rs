@@ -42,7 +42,7 @@ pub(crate) struct Queue {
     pub(crate) resumed: VecDeque<SessionId>,
     /// The partition that was last handed out from.
     pub(crate) turn: Option<TopicIdPartition>,
-    /// In a quorum queue, the number of urgent records since the last normal one (W17).
+    /// In a quorum queue, the number of turns since the last for the oldest record (W17).
     pub(crate) streak: u64,
     /// True if something has changed since the waiters were last served.
     pub(crate) should_grant: bool,

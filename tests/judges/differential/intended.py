@@ -100,13 +100,23 @@ def has_unserved_priority(step: Step, now: Topology) -> bool:
     )
 
 
+def overtakes_in_shifted_turns(step: Step, now: Topology) -> bool:
+    if not isinstance(step, Publish) or (step.priority or 0) < 5:
+        return False
+    return any(
+        now.queues[queue].kind == "quorum"
+        and now.ready[queue]
+        and (queue in now.thinned or now.queues[queue].delivery_limit == -1)
+        for queue in now.targets(step.exchange, step.key)
+    )
+
+
 def inherits_delivery_count(it: Difference) -> bool:
     if not it.details or it.aspect not in ("redelivered", "x-delivery-count"):
         return False
     theirs, ours = it.details
     is_first = ours["redelivered"] == "False" and "x-delivery-count" not in ours
-    was_rejected = "rejected" in theirs.get("x-death", "")
-    return is_first and was_rejected and "x-delivery-count" in theirs
+    return is_first and "x-death" in theirs and "x-delivery-count" in theirs
 
 
 INTENDED = [
@@ -173,9 +183,14 @@ INTENDED = [
         requeues_beyond_length,
     ),
     Entry(
+        "In a quorum queue with priorities, the turn of a normal message may come one or "
+        "two deliveries earlier or later after an expiry, a purge or a requeue.",
+        overtakes_in_shifted_turns,
+    ),
+    Entry(
         "A dead letter's first delivery is never marked as repeated. RabbitMQ sets "
-        "`redelivered` and `x-delivery-count` if it was rejected from one quorum queue "
-        "into another.",
+        "`redelivered` and `x-delivery-count` if it was delivered by one quorum queue, "
+        "and enters another.",
         excuses=inherits_delivery_count,
     ),
     Entry(

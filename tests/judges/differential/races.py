@@ -33,6 +33,8 @@ class Flow:
     receivers: set[str] = field(default_factory=set)
     # The numbers of the messages that return to a queue in any order.
     returns: dict[str, set[int]] = field(default_factory=dict)
+    # Those that return in order, unless one reaches its limit and makes room for a new one.
+    retries: dict[str, set[int]] = field(default_factory=dict)
     # The queues whose consumers hold nothing before the step.
     idle: set[str] = field(default_factory=set)
     awaits_retry: bool = False
@@ -148,6 +150,8 @@ class Races:
         if numbers and (closes or step.verb in ("requeue", "close")):
             if is_unordered:
                 flow.returns[queue] = numbers
+            elif spec.kind == "quorum" and len(numbers) > 1:
+                flow.retries[queue] = numbers
             if spec.kind == "quorum" or spec.has_short_ttl or spec.drops_head:
                 self.send_letters(flow, queue, is_unordered or queue in self.shuffled)
 
@@ -184,7 +188,10 @@ class Races:
                 return None
             is_full = spec.max_length is not None and ready >= spec.max_length
             has_changed = bool(got) or is_full or ready != before.get(queue)
-            stayed = flow.returns.get(queue, set()) - {d.number for d in got}
+            numbers, retries = {d.number for d in got}, flow.retries.get(queue, set())
+            if spec.delivery_limit != -1 and numbers & retries and numbers - retries:
+                flow.returns[queue] = numbers & retries
+            stayed = flow.returns.get(queue, set()) - numbers
             if stayed or (queue in flow.unordered and has_changed):
                 self.shuffled.add(queue)
             is_split = bool(got) and (ready > 0 or spec.has_short_ttl)

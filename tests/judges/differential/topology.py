@@ -2,7 +2,7 @@
 
 from .driver import Driver
 from .outcome import Outcome
-from .steps import EXCHANGES, Bind, Consume, Step
+from .steps import EXCHANGES, SHORT_MS, Bind, Consume, Publish, Purge, Step
 
 
 class Topology:
@@ -10,12 +10,18 @@ class Topology:
         self.driver, self.queues = driver, driver.queues
         self.bindings: set[Bind] = set()
         self.ready: dict[str, int] = {}
+        # The queues whose messages may have expired, or were purged.
+        self.thinned: set[str] = set()
 
     def record(self, step: Step, outcome: Outcome) -> None:
         if isinstance(step, Bind) and step.undo:
             self.bindings.discard(Bind(step.queue, step.exchange, step.key))
         elif isinstance(step, Bind):
             self.bindings.add(step)
+        elif isinstance(step, Purge):
+            self.thinned.add(step.queue)
+        elif isinstance(step, Publish) and step.expiration in (0, SHORT_MS):
+            self.thinned |= self.targets(step.exchange, step.key)
         self.bindings = {bind for bind in self.bindings if bind.queue in self.queues}
         self.ready = outcome.ready
 

@@ -171,7 +171,7 @@ pub(super) struct Stock<'a> {
     pub(super) served: Vec<u64>,
     /// The partition that was last taken from.
     pub(super) turn: Option<TopicIdPartition>,
-    /// Set in a quorum queue: the number of urgent records since the last normal one.
+    /// Set in a quorum queue: the number of turns since the last for the oldest record.
     pub(super) streak: Option<u64>,
 }
 

@@ -65,6 +65,15 @@ fn two_urgent_records_go_for_each_normal_one() {
 }
 
 #[test]
+fn every_third_turn_takes_the_oldest_record() {
+    let mut rig = quorum(&[], 15);
+    rig.receive(1, 14);
+    rig.headers.insert(15, (PRIORITY_HEADER, "5".to_owned()));
+    rig.publish(1);
+    assert_eq!(order(&mut rig, 1), [14, 15]);
+}
+
+#[test]
 fn length_drops_in_the_order_of_delivery() {
     let mut rig = quorum(&[(MAX_LENGTH, "4")], 0);
     rig.headers

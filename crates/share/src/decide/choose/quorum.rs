@@ -10,7 +10,7 @@ use crate::ids::Span;
 use crate::line::Lane;
 use crate::record::Comeback;
 
-/// Number of urgent records after which an older normal one has its turn.
+/// Number of turns that prefer an urgent record. The next one takes the oldest.
 const MAX_STREAK: u64 = 2;
 
 impl<'a> Stock<'a> {
@@ -79,11 +79,7 @@ impl<'a> Pool<'a> {
             None => (urgent.or(normal)?, most),
         };
         let count = self.take(offer, most, None, chosen);
-        *streak = if offer.lane.priority.0 == 0 {
-            0
-        } else {
-            *streak + count
-        };
+        *streak = (*streak + count) % (MAX_STREAK + 1);
         Some(count)
     }
 
