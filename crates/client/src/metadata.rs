@@ -355,7 +355,7 @@ impl Metadata {
     }
 
     /// Returns the next address in round-robin order, among the best. Silent addresses come last,
-    /// and sick brokers before those. After a look, so does an address with a late response.
+    /// and sick brokers before those. After a look, addresses with a late response precede both.
     fn next_address(&self, snapshot: &Snapshot) -> String {
         let is_looking = self.is_looking();
         let mut wanted = self.wanted.lock();
@@ -374,7 +374,7 @@ impl Metadata {
             let is_silent = reachability.is_silent(address, now);
             let is_sick = snapshot.sick_since(address).is_some();
             let is_late = is_looking && reachability.is_unanswered_for(address, LATE, now);
-            (is_silent, !is_silent && (is_sick || is_late))
+            (is_silent, !is_silent && is_sick, !is_silent && is_late)
         };
         wanted.turn = (first..first + choices).min_by_key(rank).unwrap_or(first);
         at(wanted.turn).clone()

@@ -506,6 +506,18 @@ fn sick_broker_and_its_possible_aliases_are_avoided_until_unmarked() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn broker_with_a_late_response_goes_before_a_sick_one() {
+    let metadata = with_sick_broker();
+    metadata
+        .reachability
+        .lock()
+        .called(&"two:2".into(), Instant::now());
+    tokio::time::advance(LATE).await;
+    metadata.look();
+    assert!((0..6).all(|_| metadata.address(None).unwrap() == "two:2"));
+}
+
+#[tokio::test(start_paused = true)]
 async fn call_begun_long_after_the_mark_stays_at_sick_broker() {
     let (metadata, now) = (with_sick_broker(), Instant::now());
     let ends = |began| tokio::time::timeout(MAX_AGE, metadata.until_sick("one:1", began));
