@@ -112,7 +112,8 @@ pub(crate) async fn take_over(
         .wait_for(|state| *state == ConsumerState::Active)
         .await
         .is_ok();
-    if !is_active {
+    // A queue that drops waiting messages must go on at once, as in RabbitMQ.
+    if !is_active || queue.settings.time_to_live.is_some() || queue.settings.max_length.is_some() {
         return;
     }
     let mut wait = LockWait::default();

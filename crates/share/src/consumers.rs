@@ -36,7 +36,7 @@ pub(crate) struct Consumers {
     /// Number of consumers whose priority is not 0.
     ranked: usize,
     known_after_pruning: usize,
-    /// The number of consumers that a new coordinator waits for, and the end of that wait.
+    /// The number of consumers that are on their way, and the end of that wait.
     expected: (usize, Duration),
     now: Duration,
     /// The end of the last term, and the next look at the terms before it.
@@ -108,9 +108,19 @@ impl Consumers {
         }
     }
 
-    /// True while consumers of the previous coordinator may still be on their way.
+    /// Waits for no more consumers than the queue still has.
+    pub(crate) fn expect_at_most(&mut self, count: usize) {
+        self.expected.0 = count.min(self.expected.0);
+    }
+
+    /// True for a while after a change of the coordinator, or of the single active consumer.
+    pub(crate) fn are_changing(&self) -> bool {
+        self.expected.0 > 0 && self.now < self.expected.1
+    }
+
+    /// True while consumers may still be on their way.
     pub(crate) fn are_missing(&self) -> bool {
-        self.known.len() < self.expected.0 && self.now < self.expected.1
+        self.known.len() < self.expected.0 && self.are_changing()
     }
 
     pub(crate) const fn are_ranked(&self) -> bool {

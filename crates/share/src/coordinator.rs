@@ -329,6 +329,16 @@ impl Coordinator {
                     self.changed.remove(&id);
                     continue;
                 }
+                if queue.consumers.are_changing() {
+                    let most = if queue.has_single_consumer() {
+                        1
+                    } else {
+                        usize::MAX
+                    };
+                    queue
+                        .consumers
+                        .expect_at_most(self.metadata.routing.consumer_count(id).min(most));
+                }
                 queue.advance(now.monotonic);
                 if let Some(task) = queue.next_task(at, &self.metadata.security) {
                     if !matches!(task, Task::Grant) {

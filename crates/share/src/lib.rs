@@ -58,6 +58,8 @@
 //!   *consumer* is a worker that reports its credit, and so counts between two requests too. Short
 //!   polls, and requests that keep a key together, take what they can.
 //! - W16: A record that an AMQP consumer has room for at its arrival does not expire on the way.
+//!   A new coordinator first waits for those consumers, and so does a queue whose single active
+//!   consumer has left.
 //! - W17: In a quorum queue, released records go first, in the order of their releases. Without a
 //!   delivery limit, a requeued one goes last. Two urgent records go for each normal one.
 //!   W4 and Q13 do not apply.

@@ -12,7 +12,7 @@ use crate::arrivals::Arrivals;
 use crate::audit::Audit;
 use crate::filters::Filters;
 use crate::ids::Span;
-use crate::limits::Limits;
+use crate::limits::{CREDIT_TERM, Limits};
 use crate::list::List;
 use crate::record::{Bounds, Change, FinishedEntry, Key, State};
 use crate::report::{Density, Hindrance};
@@ -48,6 +48,8 @@ pub(crate) struct Partition {
     pub(crate) unread_until: Option<Duration>,
     /// The new records below this offset do not expire until this time (W16).
     pub(crate) promised: Option<(Offset, Duration)>,
+    /// True while new records expire later, because their consumers are on the way (W16).
+    pub(crate) has_grace: bool,
 }
 
 /// The partition according to the metadata.
@@ -222,11 +224,14 @@ impl Partition {
     /// Returns the records whose time to live has ended, unless they are on their way (W16).
     pub(crate) fn expired(&self, now_ms: i64) -> impl Iterator<Item = Span> {
         let due = self.list.index().expiries.range(..=(now_ms, Offset::MAX));
-        due.filter_map(|(_, last)| match (self.list.get(*last), self.promised) {
-            ((span, state), Some((end, _))) if state.deliveries == 0 && state.visible.at_ms == 0 => {
-                span.overlap(Span::new(end, Offset::MAX))
+        due.filter_map(move |&(at_ms, last)| {
+            let (span, state) = self.list.get(last);
+            match self.promised {
+                _ if state.deliveries > 0 || state.visible.at_ms != 0 => Some(span),
+                _ if self.has_grace && at_ms > now_ms - CREDIT_TERM.as_millis() as i64 => None,
+                Some((end, _)) => span.overlap(Span::new(end, Offset::MAX)),
+                None => Some(span),
             }
-            ((span, _), _) => Some(span),
         })
     }
 

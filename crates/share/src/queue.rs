@@ -148,6 +148,12 @@ impl Queue {
         (surplus > 0 && !self.consumers.are_missing()).then_some((longest, surplus))
     }
 
+    pub(crate) fn has_single_consumer(&self) -> bool {
+        self.image
+            .as_ref()
+            .is_some_and(|image| image.has_single_consumer())
+    }
+
     pub(crate) fn is_ending(&self) -> bool {
         self.image.as_ref().is_some_and(|image| image.is_ending())
     }
@@ -192,6 +198,7 @@ impl Queue {
                 .set(session, credit, self.acquired_by(session), now);
         } else if self.consumers.remove(session).is_some() && self.rooms().next().is_none() {
             self.partitions.values_mut().for_each(|own| own.promised = None);
+            self.consumers.expect(self.has_single_consumer().into(), now);
         }
     }
 }

@@ -39,7 +39,12 @@ impl Queue {
             self.unwritable_until = Some(now + WRITE_RETRY);
         }
         self.should_grant |= self.consumers.advance(now);
+        let has_grace = self.consumers.are_changing() && (self.consumers.are_missing() || self.room() > 0);
+        if !has_grace {
+            self.consumers.expect_at_most(0);
+        }
         for (id, partition) in &mut self.partitions {
+            partition.has_grace = has_grace;
             self.should_grant |= partition.advance(now);
             for (tenant, usage) in partition.list.take_changed_tenants() {
                 self.tenants.set_usage(tenant, *id, usage);

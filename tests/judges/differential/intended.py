@@ -111,6 +111,16 @@ def overtakes_in_shifted_turns(step: Step, now: Topology) -> bool:
     )
 
 
+def rejects_out_of_order(step: Step, now: Topology) -> bool:
+    if not isinstance(step, Settle) or step.verb != "reject":
+        return False
+    if step.queue not in now.queues or not now.letter_targets(step.queue):
+        return False
+    chosen = now.driver.chosen(step).items()
+    orders = [[client.held[tag].number for tag in tags] for client, tags in chosen]
+    return any(numbers != sorted(numbers) for numbers in orders)
+
+
 def inherits_delivery_count(it: Difference) -> bool:
     if not it.details or it.aspect not in ("redelivered", "x-delivery-count"):
         return False
@@ -152,7 +162,8 @@ INTENDED = [
     ),
     Entry(
         "A new single active consumer waits up to 20 s for the messages that others "
-        "still hold, which keeps the order. RabbitMQ goes on at once.",
+        "still hold, which keeps the order. RabbitMQ goes on at once, and so does a queue "
+        "with a TTL or a length limit.",
         succeeds_a_holder,
     ),
     Entry(
@@ -186,6 +197,11 @@ INTENDED = [
         "In a quorum queue with priorities, the turn of a normal message may come one or "
         "two deliveries earlier or later after an expiry, a purge or a requeue.",
         overtakes_in_shifted_turns,
+    ),
+    Entry(
+        "Messages that die together become dead letters in the order of their publishes. "
+        "RabbitMQ takes that of their last deliveries.",
+        rejects_out_of_order,
     ),
     Entry(
         "A dead letter's first delivery is never marked as repeated. RabbitMQ sets "

@@ -3,9 +3,12 @@
 use std::time::Duration;
 
 use tidelog_cluster::queue::QueueSettings;
+use tidelog_cluster::routing::{Consumer, ConsumerId, Entry, Stamp};
+use tidelog_cluster::{BrokerIncarnation, Change, MetadataIndex};
+use tidelog_types::{BrokerEpoch, BrokerId};
 
 use super::RELEASE;
-use super::rig::Rig;
+use super::rig::{Rig, place};
 use crate::command::Outcome;
 use crate::limits::{CREDIT_TERM, SHARE_TERM};
 use crate::record::DeadCause;
@@ -106,6 +109,46 @@ fn only_records_beyond_the_room_expire_on_arrival() {
     assert_eq!(rig.phase(1), Phase::Dead(DeadCause::Expired));
     rig.pass(CREDIT_TERM);
     assert_eq!(rig.counts(), [0, 1, 0, 12]);
+}
+
+#[test]
+fn new_coordinator_lets_nothing_expire_until_its_consumer_is_full_or_late() {
+    for returns in [true, false] {
+        let mut rig = Rig::new(
+            QueueSettings {
+                time_to_live: Some(Duration::ZERO),
+                ..QueueSettings::default()
+            },
+            0,
+        );
+        let (mut image, index) = ((*rig.metadata).clone(), MetadataIndex(rig.metadata.index.0 + 1));
+        let owner = BrokerIncarnation {
+            broker: BrokerId::new(1).unwrap(),
+            epoch: BrokerEpoch(1),
+        };
+        let consumer = Consumer {
+            queue: place().queue,
+            tag: "tag".into(),
+            exclusive: false,
+        };
+        let entry = Entry::Consumer(ConsumerId { owner, number: 1 }, consumer);
+        image.replay(
+            index,
+            &[Change::RoutingSet(entry, Stamp { index, creator: None })],
+        );
+        rig.follow(image.into());
+        rig.fail_over(0);
+        rig.publish(3);
+        rig.pass(CREDIT_TERM / 2);
+        assert_eq!(rig.counts(), [3, 0, 0, 0]);
+        if returns {
+            rig.consume(1, 2, 0);
+            assert_eq!(rig.counts(), [0, 2, 0, 1]);
+        } else {
+            rig.pass(CREDIT_TERM / 2);
+            assert_eq!(rig.counts(), [0, 0, 0, 3]);
+        }
+    }
 }
 
 #[test]

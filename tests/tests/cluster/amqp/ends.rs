@@ -23,6 +23,7 @@ async fn no_confirmed_message_vanishes() -> Result<()> {
         ("a late target", late_target(&cluster).boxed_local()),
         ("a missing target", missing_target(&cluster).boxed_local()),
         ("a burst", burst_within_prefetch(&cluster).boxed_local()),
+        ("a successor", successor(&cluster).boxed_local()),
         ("message ids", message_ids(&cluster).boxed_local()),
         (
             "a subscriber's filter",
@@ -153,6 +154,26 @@ async fn burst_within_prefetch(cluster: &Cluster) -> Result<()> {
         for number in 0..200 {
             assert_eq!(worker.delivery().await?.text(), number.to_string(), "{queue}");
         }
+    }
+    Ok(())
+}
+
+/// The next single active consumer's room counts, although its predecessor still holds a message.
+async fn successor(cluster: &Cluster) -> Result<()> {
+    let (mut old, mut new) = (connect(cluster, 1).await?, connect(cluster, 1).await?);
+    let arguments = [
+        ("x-single-active-consumer", Value::Bool(true)),
+        ("x-max-length", Value::Integer(2)),
+    ];
+    old.call_all([declare_with("single", Durable, &arguments), consume("single")])
+        .await?;
+    new.call(consume("single")).await?;
+    old.put("", "single", "long").await?;
+    old.delivery().await?;
+    old.call(cancel("single")).await?;
+    burst(&mut old, "single", 50).await?;
+    for number in 0..50 {
+        assert_eq!(new.delivery().await?.text(), number.to_string());
     }
     Ok(())
 }
