@@ -6,7 +6,9 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use futures::future::try_join_all;
 use tidelog_client::{Client, NewQueue, NewTopic, OffsetReset, Producer, Record};
-use tidelog_tests::amqp::methods::{DEAD_LETTER_EXCHANGE, Flag, bind, declare, declare_with, reject, text};
+use tidelog_tests::amqp::methods::{
+    DEAD_LETTER_EXCHANGE, Flag, bind, consume, declare, declare_with, reject, text,
+};
 use tidelog_tests::cluster::api::Api;
 use tidelog_tests::cluster::{Cluster, READY, http_get};
 use tidelog_tests::program::{Program, stderr};
@@ -131,6 +133,12 @@ async fn frozen_broker_holds_up_no_bystander_and_thaws_with_the_new_bindings() -
     let letters = [(DEAD_LETTER_EXCHANGE, bystanders::BROADCASTS.into())];
     other.call(declare_with("jobs", Flag::Durable, &letters)).await?;
     ensure!(!subscriber.offer("amq.direct", "late", "early").await?);
+    let shared = ["a", "b", "c"];
+    for queue in shared {
+        subscriber
+            .call_all([declare(queue, Flag::Durable), consume(queue)])
+            .await?;
+    }
     let frozen = Stalls::freeze(cluster.broker(3).pid().context("a process")?)?;
     // On a busy machine, the mark may take longer than a bystander's call may.
     send(&client.producer().build().await?, 0).await?;
@@ -138,6 +146,13 @@ async fn frozen_broker_holds_up_no_bystander_and_thaws_with_the_new_bindings() -
     let job = other.take("jobs").await?;
     other.call(reject(job.tag)).await?;
     try_join_all(all.iter_mut().map(Bystander::round)).await?;
+    for queue in shared {
+        other.put("", queue, "job").await?;
+        ensure!(
+            !other.take(queue).await?.redelivered,
+            "the frozen consumer got a job"
+        );
+    }
     other
         .call_all([declare("late", Flag::Durable), bind("amq.direct", "late", "late")])
         .await?;

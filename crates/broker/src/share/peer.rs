@@ -6,13 +6,14 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use tidelog_metadata::peer::IdentityCheck;
+use tidelog_cluster::ClusterImage;
+use tidelog_metadata::peer::{IdentityCheck, PeerRequest};
 use tidelog_proto::internal::v1::shares_server::{Shares, SharesServer};
 use tidelog_proto::internal::v1::{ShareAnswer, ShareCall};
-use tidelog_share::command::Acquire;
+use tidelog_share::command::{Acquire, Credit};
 use tidelog_share::{Grant, Request as Decision, SessionId};
 use tidelog_types::limits::MAX_GRPC_MESSAGE_BYTES;
-use tidelog_types::{ErrorCode, Refusal};
+use tidelog_types::{BrokerId, ErrorCode, PartitionIndex, QueueId, Refusal};
 use tokio::sync::mpsc;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio_stream::wrappers::ReceiverStream;
@@ -34,6 +35,17 @@ const MAX_RUNNING_CALLS: usize = 200_000;
 
 type Answers = mpsc::Sender<Result<ShareAnswer, Status>>;
 
+/// A request for records that has no reply yet.
+#[derive(Clone, Copy)]
+struct Wait {
+    partition: PartitionIndex,
+    queue: QueueId,
+    session: SessionId,
+    credit: Option<Credit>,
+    /// True for a short poll, whose empty reply would claim that the queue is empty.
+    is_short: bool,
+}
+
 /// The service of the peer listener. Cheap to clone.
 #[derive(Clone)]
 pub struct ShareService {
@@ -51,10 +63,13 @@ impl ShareService {
     }
 
     /// Serves a stream until it ends, and then cancels its calls.
-    async fn serve(&self, mut calls: Streaming<ShareCall>, answers: Answers) {
+    async fn serve(&self, from: BrokerId, mut calls: Streaming<ShareCall>, answers: Answers) {
         let mut tasks = JoinSet::new();
         let mut running: HashMap<u64, AbortHandle> = HashMap::new();
-        let mut waits = HashMap::new();
+        let mut waits: HashMap<u64, Wait> = HashMap::new();
+        let mut images = self.brokers.metadata.subscribe();
+        let standing_in = |image: &ClusterImage| (image.sickness(from), image.is_unfenced(from));
+        let mut standing = standing_in(&images.borrow_and_update());
         loop {
             let message = tokio::select! {
                 biased;
@@ -62,6 +77,15 @@ impl ShareService {
                     if let Ok(id) = ended {
                         running.remove(&id);
                         waits.remove(&id);
+                    }
+                    continue;
+                }
+                Ok(()) = images.changed() => {
+                    let new = standing_in(&images.borrow_and_update());
+                    if std::mem::replace(&mut standing, new) != new && new != (None, true) {
+                        // A frozen broker would keep its workers' next records. Another asks again.
+                        let idle = waits.values().filter(|wait| !wait.is_short).copied().collect();
+                        self.end_waits(idle).await;
                     }
                     continue;
                 }
@@ -77,7 +101,16 @@ impl ShareService {
             };
             let call = wire::call_from(call);
             if let Some(Call::Decide(partition, queue, Decision::Acquire(acquire))) = &call {
-                waits.insert(id, (*partition, *queue, acquire.session));
+                waits.insert(
+                    id,
+                    Wait {
+                        partition: *partition,
+                        queue: *queue,
+                        session: acquire.session,
+                        credit: acquire.credit,
+                        is_short: acquire.catch_up.is_some() || acquire.wait.is_zero(),
+                    },
+                );
             }
             let work = match call {
                 Some(call) if running.len() < MAX_RUNNING_CALLS => self.begin(call).await,
@@ -101,10 +134,20 @@ impl ShareService {
             running.insert(id, task);
         }
         // The other broker has stopped or died. Its workers must not be granted further records.
-        for (partition, queue, session) in waits.into_values() {
+        self.end_waits(
+            waits
+                .into_values()
+                .map(|wait| Wait { credit: None, ..wait })
+                .collect(),
+        )
+        .await;
+    }
+
+    async fn end_waits(&self, waits: Vec<Wait>) {
+        for wait in waits {
             let _ = self
                 .router
-                .enqueue_here(partition, (queue, end_of_wait(session)))
+                .enqueue_here(wait.partition, (wait.queue, end_of_wait(wait)))
                 .await;
         }
     }
@@ -122,7 +165,7 @@ impl ShareService {
 }
 
 /// Returns a request that replaces a session's wait, and gets nothing.
-fn end_of_wait(session: SessionId) -> Decision {
+fn end_of_wait(Wait { session, credit, .. }: Wait) -> Decision {
     Decision::Acquire(Acquire {
         session,
         grant: Grant(rand::random()),
@@ -134,7 +177,7 @@ fn end_of_wait(session: SessionId) -> Decision {
         catch_up: None,
         actor: None,
         keeps_key_together: false,
-        credit: None,
+        credit,
     })
 }
 
@@ -151,9 +194,9 @@ impl Shares for ShareService {
         request: Request<Streaming<ShareCall>>,
     ) -> Result<Response<Self::LinkStream>, Status> {
         let (answers, unsent) = mpsc::channel(MAX_UNSENT_ANSWERS);
-        let service = self.clone();
+        let (service, from) = (self.clone(), PeerRequest::of(&request)?.from);
         tokio::spawn(async move {
-            let serving = service.serve(request.into_inner(), answers);
+            let serving = service.serve(from, request.into_inner(), answers);
             service.stop.run_until_cancelled(serving).await
         });
         Ok(Response::new(ReceiverStream::new(unsent)))
