@@ -135,7 +135,7 @@ impl Session {
     }
 
     /// Delivers what the consumer still has credit for, and gives back the rest.
-    fn take_messages(&mut self, number: u16, id: ConsumerId, worker: Worker, mut messages: Vec<Message>) {
+    fn take_messages(&mut self, number: u16, id: ConsumerId, mut worker: Worker, mut messages: Vec<Message>) {
         let credit = self
             .channels
             .get(&number)
@@ -161,13 +161,28 @@ impl Session {
                 }
             }
         }
-        if surplus.is_empty() {
+        // The queue cannot see a shared prefetch, and would keep messages from lower priorities.
+        let withdraws = self.feed(id).is_some_and(|(_, feed)| feed.priority != 0)
+            && self
+                .channels
+                .get(&number)
+                .is_some_and(|channel| channel.rules.prefetch.is_used_up());
+        if surplus.is_empty() && !withdraws {
             return self.return_worker(number, id, worker);
         }
         let unused = surplus.iter().map(|message| (message.receipt, Outcome::Unused));
         // If this fails, their locks run out.
-        let work = stored::settle(Arc::clone(&self.client), unused.collect());
-        self.spawn(work, move |session, _| session.return_worker(number, id, worker));
+        let settling = stored::settle(Arc::clone(&self.client), unused.collect());
+        let work = async move {
+            if withdraws {
+                worker.give_back().await;
+            }
+            let _ = settling.await;
+            worker
+        };
+        self.spawn(work, move |session, worker| {
+            session.return_worker(number, id, worker);
+        });
     }
 
     fn lose_feed(&mut self, number: u16, id: ConsumerId, refusal: Refusal) {
