@@ -41,9 +41,8 @@ pub struct Route {
     pub stored: Vec<StoredTarget>,
     /// The further queues of those topics, ordered by topic.
     pub sharers: Vec<StoredTarget>,
-    /// The bound queues whose deleted topics can be restored. They would lack a confirmed message
-    /// afterwards, so they refuse it.
-    pub suspended: Vec<StoredTarget>,
+    /// The bound queues that can take no message, as without a topic. They refuse their copies.
+    pub suspended: Vec<Arc<QueueImage>>,
     /// Each queue occurs once. Only its broker knows whether it still exists.
     pub memory: Vec<MemoryQueueId>,
     pub origin: Origin,
@@ -378,19 +377,12 @@ impl<'a> Walk<'a> {
         queues.sort_unstable();
         queues.dedup();
         for queue in queues.iter().filter_map(|id| image.queues.get(id)) {
-            // A queue whose topic is gone for good counts as deleted.
-            if let Ok(target) = StoredTarget::of(image, queue) {
-                route.stored.push(StoredTarget {
+            match StoredTarget::of(image, queue) {
+                Ok(target) => route.stored.push(StoredTarget {
                     is_bound: true,
                     ..target
-                });
-            } else if let Some(topic) = queue.topics.first().and_then(|own| image.deleted_topic(own.id)) {
-                let (queue, topic) = (Arc::clone(queue), Arc::clone(topic));
-                route.suspended.push(StoredTarget {
-                    queue,
-                    topic,
-                    is_bound: true,
-                });
+                }),
+                Err(_) => route.suspended.push(Arc::clone(queue)),
             }
         }
         route

@@ -57,7 +57,8 @@ pub(super) async fn recreated_topic(cluster: &Cluster) -> Result<()> {
         .admin()
         .create_topic(NewTopic::new("tasks").partitions(1))
         .await?;
-    ensure!(!sender.offer("amq.direct", "task", "stray").await?);
+    ensure!(sender.offer("amq.direct", "task", "stray").await.is_err());
+    assert_eq!(std::mem::take(&mut sender.inbox.nacks), 1);
     assert_eq!(sender.refusal(publish("", "tasks")).await?.code, 406);
 
     sender
@@ -288,14 +289,7 @@ pub(super) async fn deleted_topic(cluster: &Cluster) -> Result<()> {
     assert_eq!(worker.refusal(consume("chores")).await?.code, 406);
     assert_eq!(worker.counts("chores").await?, (0, 0));
     let mut sender = connect(cluster, 1).await?;
-    sender
-        .publish(
-            "amq.direct",
-            "chore",
-            &tidelog_tests::amqp::methods::text("missed"),
-        )
-        .await?;
-    sender.until_unconfirmed(0).await?;
+    ensure!(sender.offer("amq.direct", "chore", "missed").await.is_err());
     assert_eq!(sender.inbox.nacks, 1);
 
     admin.restore_topic("chores", None).await?;

@@ -31,6 +31,8 @@ impl Room {
 pub(super) enum Destination {
     Topic(TopicId),
     Memory,
+    /// A queue without any topic.
+    Nowhere,
 }
 
 /// A message's verdict, and the destinations of its failed or refused copies.

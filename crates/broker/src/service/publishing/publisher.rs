@@ -6,13 +6,14 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use tidelog_cluster::ids::BrokerIncarnation;
+use tidelog_cluster::queue::QueueImage;
 use tidelog_cluster::route::{Origin, Route};
 use tidelog_cluster::routing::MemoryQueueId;
 use tidelog_fair::{Limit, Party, Pool};
 use tidelog_producer::Verdict;
 use tidelog_producer::outbox::{NewMessage, PATIENCE};
 use tidelog_record::{COPIED_ORIGIN_HEADER, ORIGIN_HEADER};
-use tidelog_types::{Refusal, TopicIdPartition};
+use tidelog_types::{ErrorCode, Refusal, TopicIdPartition};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
@@ -128,7 +129,14 @@ impl Publisher {
             room,
             route.stored.len() + route.suspended.len() + owners.len(),
         );
-        for target in route.stored.iter().chain(&route.suspended) {
+        for queue in &route.suspended {
+            let topic = queue
+                .topics
+                .first()
+                .map_or(Destination::Nowhere, |own| Destination::Topic(own.id));
+            message.settle(context, topic, &suspension(queue, &message.record));
+        }
+        for target in &route.stored {
             let target = route.taker(target, |queue| passes_filter(queue, &message.record));
             // A subscriber's filter narrows its binding, and is no concern of the publisher.
             if target.is_bound && !passes_filter(&target.queue, &message.record) {
@@ -199,6 +207,21 @@ impl Publisher {
     pub(super) fn context(&self) -> &Context {
         &self.0.context
     }
+}
+
+/// Returns the verdict of a bound queue that can store nothing.
+fn suspension(queue: &QueueImage, record: &QueueRecord) -> Verdict {
+    if !passes_filter(queue, record) {
+        return Verdict::NoQueue;
+    }
+    let text = format!(
+        "the bound queue '{}' has no topic that can store the message",
+        queue.name
+    );
+    Verdict::Failed(
+        Refusal::new(ErrorCode::InvalidRequest, text)
+            .with_advice("restore its topic, or unbind or delete the queue"),
+    )
 }
 
 /// Gives a record a time that a batch can hold, and keeps it from passing for a dead letter that a

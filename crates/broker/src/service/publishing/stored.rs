@@ -49,11 +49,6 @@ pub(super) fn copy_for(
     StoredTarget { queue, topic, .. }: &StoredTarget,
     origin: Origin,
 ) -> Result<(TopicIdPartition, NewMessage<StoredCopy>), Refusal> {
-    if topic.deletion.is_some() {
-        let text = format!("the topic of the bound queue '{}' is deleted", queue.name);
-        return Err(Refusal::new(ErrorCode::InvalidRequest, text)
-            .with_advice("restore the topic, or unbind or delete the queue"));
-    }
     let record = &message.record;
     let max_bytes = (topic.configs.max_message_bytes() as usize).saturating_sub(HEADER_BYTES);
     if size_bytes > max_bytes {
