@@ -184,6 +184,6 @@ pub fn may_owe(image: &ClusterImage, queue: &QueueImage) -> bool {
         .and_then(|name| image.topic_by_name(name));
     image.feature_level >= SIXTH
         && !mutant::is_on(Mutant::EndWhileOwing)
-        && (topic.is_some() || settings.dead_letter_exchange.is_some())
+        && (topic.is_some() || settings.dead_letter_exchange.is_some() || settings.awaits_route)
         && queue.topics.iter().any(|own| image.topic(own.id).is_some())
 }

@@ -233,8 +233,11 @@ fn target_of<'a>(
         return Ok(None);
     };
     let target = image.topic_by_name(name).ok_or_else(|| {
-        Refusal::new(ErrorCode::InvalidConfig, format!("topic {name} does not exist"))
-            .with_advice("create it, or choose another dead-letter topic")
+        let advice = match image.deleted_topics_named(name.clone()).next() {
+            Some(_) => "restore it, because a new topic would lack the earlier letters",
+            None => "create it, or choose another dead-letter topic",
+        };
+        Refusal::new(ErrorCode::InvalidConfig, format!("topic {name} does not exist")).with_advice(advice)
     })?;
     if queue.has_topic(target.id) {
         let text = format!("topic {name} is also one of the queue's own topics");

@@ -118,7 +118,8 @@ impl QueueSettings {
         let settings = Self::trusted(configs);
         if settings.dead_letter_topic.is_some() && settings.dead_letter_exchange.is_some() {
             let text = format!("a queue cannot have both {DEAD_LETTER_TOPIC} and {DEAD_LETTER_EXCHANGE}");
-            return Err(Refusal::new(ErrorCode::InvalidConfig, text).with_advice("delete one of them"));
+            return Err(Refusal::new(ErrorCode::InvalidConfig, text)
+                .with_advice("delete the old one in the same request"));
         }
         Ok(settings)
     }
@@ -135,6 +136,7 @@ impl QueueSettings {
         // Neither can fail, because `text` returns only valid values.
         let _ = filter.set_subjects(text(SUBJECTS));
         let _ = filter.set_headers(text(HEADERS));
+        let awaits_route = text(DEAD_LETTER_STRATEGY) == "at-least-once";
         let is_quorum = text(QUEUE_TYPE) == "quorum";
         let mut ranking = Precedence {
             orders_by_key: text(ORDER) == "key",
@@ -155,6 +157,7 @@ impl QueueSettings {
             dead_letter_topic: text(DEAD_LETTER_TOPIC).parse().ok(),
             dead_letter_exchange: DeadLetterExchange::parse(text(DEAD_LETTER_EXCHANGE)).map(Arc::new),
             drops_dead: flag(DROP_DEAD)
+                && !awaits_route
                 && text(DEAD_LETTER_TOPIC).is_empty()
                 && text(DEAD_LETTER_EXCHANGE).is_empty(),
             max_length: text(MAX_LENGTH).parse().ok(),
@@ -163,7 +166,7 @@ impl QueueSettings {
             holds_retention: flag(RETENTION_HOLD),
             filter: Arc::new(filter),
             keeps_at_limit: flag(KEEP_AT_LIMIT),
-            awaits_route: text(DEAD_LETTER_STRATEGY) == "at-least-once",
+            awaits_route,
             is_quorum,
             consumer_timeout: time(CONSUMER_TIMEOUT_MS),
             ranking,

@@ -186,6 +186,7 @@ impl QueueDeclaration {
         // As in RabbitMQ: with drop-head, no length would limit the letters that wait.
         if let Some(strategy) = strategy.and_then(Value::as_str)
             && self.options.overflow == Overflow::RejectPublish
+            && self.options.dead_letter_exchange.is_some()
         {
             all.push((config::DEAD_LETTER_STRATEGY, strategy.to_owned()));
         }
@@ -390,10 +391,12 @@ mod tests {
         assert_eq!(settings(5, &[]), (false, None, false, false));
         assert_eq!(settings(6, &[]), (true, Some(21), true, false));
         let chosen = [
+            ("x-dead-letter-exchange", "failed".into()),
             ("x-delivery-limit", Value::Integer(-1)),
             ("x-overflow", "reject-publish".into()),
         ];
         assert_eq!(settings(6, &chosen), (true, None, false, true));
+        assert_eq!(settings(6, &chosen[1..]), (true, None, false, false));
     }
 
     #[test]

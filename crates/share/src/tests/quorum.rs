@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use tidelog_cluster::queue::QueueSettings;
 use tidelog_cluster::queue::configs::{
-    DEAD_LETTER_EXCHANGE, DELIVERY_LIMIT, DROP_DEAD, KEEP_AT_LIMIT, MAX_LENGTH, QUEUE_TYPE,
+    DEAD_LETTER_EXCHANGE, DEAD_LETTER_STRATEGY, DELIVERY_LIMIT, DROP_DEAD, KEEP_AT_LIMIT, MAX_LENGTH,
+    QUEUE_TYPE,
 };
 
 use super::rig::Rig;
@@ -106,6 +107,14 @@ fn default_limit_drops_nothing() {
         (rig.counts(), rig.phase(0)),
         ([0, 0, 0, 1], Phase::Dead(DeadCause::DeliveryLimit))
     );
+}
+
+#[test]
+fn at_least_once_letter_stays_without_an_exchange() {
+    let mut rig = quorum(&[(DROP_DEAD, "true"), (DEAD_LETTER_STRATEGY, "at-least-once")], 1);
+    let held = rig.receive(1, 1);
+    assert!(rig.ack(&held, 0, REJECT));
+    assert_eq!(rig.counts(), [0, 0, 0, 1]);
 }
 
 #[test]

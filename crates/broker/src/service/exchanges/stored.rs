@@ -254,8 +254,9 @@ impl ExchangeService {
         };
         let (queues, mut messages) = (&self.shared.queues, 0);
         if if_empty {
+            let keeps_dead = queue.settings.keeps_at_limit && !queue.settings.forwards_dead();
             match queues.count_exactly(caller, &queue.name).await {
-                Ok(counts) if counts.available + counts.delayed > 0 => {
+                Ok(counts) if counts.available + counts.delayed > 0 || (keeps_dead && counts.dead > 0) => {
                     return Err(vhost.queue_not_empty(name));
                 }
                 Err(refusal) if refusal.code != ErrorCode::GroupIdNotFound => return Err(refusal),

@@ -174,7 +174,8 @@ impl QueueService {
             ))
             .with_advice(
                 "create a queue on the dead-letter topic, with the same name as that topic and starting \
-                 from the beginning, and first delete any queue that has that name",
+                 from the beginning. If a queue has that name, restore its topic and take its letters \
+                 before you delete it",
             ));
         }
         let Some((letters, topic)) = letters.filter(|(_, topic)| topic.partition(partition).is_some()) else {
