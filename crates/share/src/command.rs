@@ -282,9 +282,10 @@ pub enum Effect {
     },
     /// Cancels the running scan of a place.
     Forget(Place),
-    /// Records were dropped, and no user asked for that. The driver reports it.
+    /// Records were dropped, with their queue or although no user asked for that.
     Lost {
-        queue: QueueId,
+        /// The name, or else the id.
+        queue: String,
         reason: DropReason,
         records: u64,
     },

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tidelog_cluster::image::ClusterImage;
 use tidelog_cluster::queue::QueueImage;
-use tidelog_types::{QueueId, TopicIdPartition};
+use tidelog_types::{GroupId, QueueId, TopicIdPartition};
 
 use crate::command::Credit;
 use crate::consumers::Consumers;
@@ -28,6 +28,8 @@ const MAX_RESUMED: usize = 256;
 pub(crate) struct Queue {
     /// `None` if the metadata does not have the queue.
     pub(crate) image: Option<Arc<QueueImage>>,
+    /// The name that the queue had, once it is gone.
+    pub(crate) last_name: Option<GroupId>,
     pub(crate) partitions: BTreeMap<TopicIdPartition, Partition>,
     /// Number of open entries in all partitions.
     pub(crate) entry_count: usize,
@@ -111,6 +113,9 @@ impl Queue {
             }
             partition.is_closed &= has_same_ending;
             partition.list.set_rules(rules);
+        }
+        if let (Some(old), None) = (&self.image, &image) {
+            self.last_name = Some(old.name.clone());
         }
         (self.image, self.should_grant) = (image, true);
     }

@@ -100,12 +100,7 @@ impl Replies<Coordinator> for Jobs {
                 reason,
                 records,
             } => {
-                let (brokers, image) = (&self.leaders.brokers, self.leaders.brokers.metadata.image());
-                let name = image
-                    .queues
-                    .get(&queue)
-                    .map_or_else(|| queue.to_string(), |own| own.name.to_string());
-                brokers.losses.note(&name, reason, records);
+                self.leaders.brokers.losses.note(&queue, reason, records);
             }
         }
         Ok(())

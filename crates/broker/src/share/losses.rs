@@ -1,5 +1,5 @@
-//! Logs and counts the drops that no user asked for. Unlike a queue's own counts, these outlast the
-//! queue and its coordinator.
+//! Logs and counts the drops that no user asked for, and those at a queue's end. Unlike a queue's
+//! own counts, these outlast the queue and its coordinator.
 
 use std::collections::BTreeMap;
 
@@ -17,6 +17,7 @@ const MAX_NAMED: usize = 20;
 #[derive(Default)]
 pub struct Losses {
     counts: Family<[(&'static str, &'static str); 1], Counter>,
+    at_deletion: Counter,
     /// The losses that are not logged yet, by queue. `None` stands for all further queues.
     unlogged: Mutex<BTreeMap<Option<String>, Drops>>,
 }
@@ -33,17 +34,19 @@ impl Losses {
         }
         let help = "Records that queues dropped although no user asked for that";
         metrics.register("queue_lost_records", help, losses.counts.clone());
+        let help = "Unfinished records that ended with their queue";
+        metrics.register("deleted_queue_records", help, losses.at_deletion.clone());
         losses
     }
 
-    /// Does nothing if a user has asked for the drop.
     pub fn note(&self, queue: &str, reason: DropReason, records: u64) {
-        if reason.loss().is_none() {
-            return;
+        if reason == DropReason::QueueDeleted {
+            self.at_deletion.inc_by(records);
+        } else {
+            self.counts
+                .get_or_create(&[("reason", reason.name())])
+                .inc_by(records);
         }
-        self.counts
-            .get_or_create(&[("reason", reason.name())])
-            .inc_by(records);
         let (mut unlogged, mut name) = (self.unlogged.lock(), Some(queue.to_owned()));
         if unlogged.len() >= MAX_NAMED && !unlogged.contains_key(&name) {
             name = None;
@@ -60,8 +63,14 @@ impl Losses {
                 |name| format!("queue \"{}\"", Printable(&name)),
             );
             for (reason, records) in drops.by_reason() {
-                let why = reason.loss().unwrap_or_default();
-                tracing::warn!(records, "{subject} lost unprocessed records, because {why}");
+                if let Some(why) = reason.loss() {
+                    tracing::warn!(records, "{subject} lost unprocessed records, because {why}");
+                } else {
+                    tracing::info!(
+                        records,
+                        "{subject} was deleted or has expired, and dropped its unfinished records"
+                    );
+                }
             }
         }
     }

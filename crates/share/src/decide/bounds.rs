@@ -167,6 +167,7 @@ impl<'a> Builder<'a> {
         if let Ok((partition, bounds)) = self.started(id) {
             let reason = self
                 .settings()
+                .filter(|_| !self.context.queue.is_ending())
                 .map_or(DropReason::QueueDeleted, |_| DropReason::Purged);
             self.leave(unfinished(partition, bounds, bounds.end), Exit::Drop(reason));
         }

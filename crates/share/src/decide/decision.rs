@@ -290,15 +290,23 @@ impl<'a> Builder<'a> {
             .totals
             .drops
             .by_reason()
-            .filter(|(reason, _)| reason.loss().is_some())
+            .filter(|(reason, _)| reason.loss().is_some() || *reason == DropReason::QueueDeleted)
         {
-            let queue = self.context.id;
+            let (id, queue) = (self.context.id, self.context.queue);
+            let name = queue
+                .image
+                .as_ref()
+                .map(|image| &image.name)
+                .or(queue.last_name.as_ref());
+            let queue = name.map_or_else(|| id.to_string(), ToString::to_string);
             self.effect(Effect::Lost {
                 queue,
                 reason,
                 records,
             });
-            self.note(Note::Loss(reason));
+            if reason.loss().is_some() {
+                self.note(Note::Loss(reason));
+            }
         }
         self.decision
     }

@@ -116,7 +116,12 @@ async fn late_target(cluster: &Cluster) -> Result<()> {
     for _ in 0..2 {
         assert_eq!(worker.take("work").await?.text(), "dead");
     }
-    until_gone(cluster, "retry").await
+    until_gone(cluster, "retry").await?;
+    wait::until("the count of the live messages", TIMEOUT, async || {
+        ensure!(cluster.brokers()[0].metric("tidelog_deleted_queue_records_total")? >= 2);
+        Ok(())
+    })
+    .await
 }
 
 async fn missing_target(cluster: &Cluster) -> Result<()> {
