@@ -35,8 +35,8 @@ impl QueueService {
         queue: &Arc<QueueImage>,
         max_length: u64,
     ) -> Result<u64, Refusal> {
-        // As in RabbitMQ, this length refuses all, whatever room the consumers have.
-        if max_length == 0 {
+        // As in RabbitMQ's classic queues, this length refuses all, whatever room consumers have.
+        if max_length == 0 && !queue.settings.is_quorum {
             return Ok(0);
         }
         let readable = self.scan_to_end(queue).await?;
