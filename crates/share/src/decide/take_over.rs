@@ -188,8 +188,7 @@ impl Builder<'_> {
             self.void_copies(id);
         }
         let start = old.start.max(found.log_start).min(found.next);
-        let lost_end = if found.next < found.from { old.start } else { start };
-        self.count_lost(id, old, lost_end);
+        self.count_lost(id, old, start);
         self.note_partition(id, PartitionNote::TookOver);
         // Records that an earlier leader described keep its epoch until they are committed.
         let is_unconfirmed = found.high_watermark < found.next && found.next <= found.from;
