@@ -70,6 +70,11 @@ pub(crate) fn credit_of(prefetch: Option<u16>, priority: i32) -> Credit {
     }
 }
 
+/// True if a queue may drop or refuse the messages that no consumer has room for.
+pub(crate) const fn drops_waiting(queue: &QueueImage) -> bool {
+    queue.settings.max_length.is_some() || queue.settings.time_to_live.is_some()
+}
+
 pub(crate) async fn attach(
     client: &Client,
     consume: &Consume,
@@ -91,9 +96,7 @@ pub(crate) async fn attach(
         worker = client.queues.worker(caller, options(attachment.queue()))?;
     }
     // A publish may follow `consume-ok` sooner than the first request, which repeats the credit.
-    let settings = &attachment.queue().settings;
-    let needs_credit =
-        settings.max_length.is_some() || settings.time_to_live.is_some() || credit.priority != 0;
+    let needs_credit = drops_waiting(attachment.queue()) || credit.priority != 0;
     let is_active = *attachment.watch().borrow() == ConsumerState::Active;
     if needs_credit && is_active {
         let _ = Box::pin(worker.announce(credit)).await;
@@ -113,7 +116,7 @@ pub(crate) async fn take_over(
         .await
         .is_ok();
     // A queue that drops waiting messages must go on at once, as in RabbitMQ.
-    if !is_active || queue.settings.time_to_live.is_some() || queue.settings.max_length.is_some() {
+    if !is_active || drops_waiting(queue) {
         return;
     }
     let mut wait = LockWait::default();

@@ -180,15 +180,22 @@ impl Queue {
         let max_locks = self.image.as_ref().map_or(0, |image| image.settings.max_locks);
         let most = u64::from(max_locks) * self.partitions.len() as u64;
         let known = self.consumers.known.iter();
-        known
-            .filter(|(session, one)| self.consumers.is_in_term(one) || self.waiters.get(**session).is_some())
-            .map(move |(session, one)| {
-                (
-                    one.credit,
-                    one.window.min(most).saturating_sub(self.acquired_by(*session)),
-                )
-            })
-            .filter(|(_, room)| *room > 0)
+        known.filter_map(move |(&session, one)| {
+            let held = self.acquired_by(session);
+            // AMQP's consumer may pause its reading during a job. Its broker then renews its locks.
+            let is_present = self.consumers.is_in_term(one)
+                || self.waiters.get(session).is_some()
+                || (one.credit.is_amqp && held > 0);
+            let room = one.window.min(most).saturating_sub(held);
+            (is_present && room > 0).then_some((one.credit, room))
+        })
+    }
+
+    pub(crate) fn amqp_room(&self) -> u64 {
+        self.rooms()
+            .filter(|(credit, _)| credit.is_amqp)
+            .map(|(_, room)| room)
+            .sum()
     }
 
     pub(crate) fn room(&self) -> u64 {

@@ -10,7 +10,7 @@ use tidelog_types::TopicIdPartition;
 use tidelog_types::mutant::{self, Mutant};
 
 use crate::command::Task;
-use crate::limits::Limits;
+use crate::limits::{CREDIT_TERM, Limits};
 use crate::partition::{Partition, Source};
 use crate::queue::Queue;
 use crate::record::monotonic_at;
@@ -48,6 +48,21 @@ impl Queue {
             self.should_grant |= partition.advance(now);
             for (tenant, usage) in partition.list.take_changed_tenants() {
                 self.tenants.set_usage(tenant, *id, usage);
+            }
+        }
+        self.renew_promises(now);
+    }
+
+    /// A promise lasts for as long as consumers have room (W16).
+    fn renew_promises(&mut self, now: Duration) {
+        let is_due = |own: &Partition| own.promised.is_some_and(|(_, until)| until <= now);
+        if self.partitions.values().any(is_due) {
+            let lasts = self.available() > 0 && self.amqp_room() > 0;
+            for own in self.partitions.values_mut().filter(|own| is_due(own)) {
+                own.promised = own
+                    .promised
+                    .filter(|_| lasts)
+                    .map(|(end, _)| (end, now + CREDIT_TERM));
             }
         }
     }
@@ -204,7 +219,6 @@ impl Partition {
         if self.refused_copies.1 <= now {
             self.refused_copies.0.clear();
         }
-        self.promised.take_if(|(_, until)| *until <= now);
         self.unread_until.take_if(|until| *until <= now).is_some() || has_woken
     }
 

@@ -35,6 +35,7 @@ impl Session {
         let all: Vec<_> = channel.consumers.values().copied().collect();
         self.effort += all.len() * ITEM_EFFORT;
         for id in all {
+            self.ask_again(id);
             self.wake_full(id);
         }
         self.wake_starved(number);

@@ -98,6 +98,16 @@ impl Session {
         }
     }
 
+    /// Ends a consumer's wait at a queue that drops messages, so that it reports its new prefetch.
+    pub(super) fn ask_again(&mut self, id: ConsumerId) {
+        if let Some((_, feed)) = self.feed(id)
+            && stored::drops_waiting(feed.attachment.queue())
+            && *feed.attachment.watch().borrow() == ConsumerState::Active
+        {
+            mem::take(&mut feed.recall).cancel();
+        }
+    }
+
     pub(super) fn fetch(&mut self, id: ConsumerId, credit: u32, prefetch: Option<u16>) {
         let Some((number, feed)) = self.feed(id) else {
             return;
@@ -161,12 +171,14 @@ impl Session {
                 }
             }
         }
-        // The queue cannot see a shared prefetch, and would keep messages from lower priorities.
-        let withdraws = self.feed(id).is_some_and(|(_, feed)| feed.priority != 0)
-            && self
-                .channels
-                .get(&number)
-                .is_some_and(|channel| channel.rules.prefetch.is_used_up());
+        // The queue cannot see a shared prefetch, and would keep messages from lower priorities
+        // or from their expiry.
+        let withdraws = self.feed(id).is_some_and(|(_, feed)| {
+            feed.priority != 0 || feed.attachment.queue().settings.time_to_live.is_some()
+        }) && self
+            .channels
+            .get(&number)
+            .is_some_and(|channel| channel.rules.prefetch.is_used_up());
         if surplus.is_empty() && !withdraws {
             return self.return_worker(number, id, worker);
         }

@@ -109,20 +109,12 @@ impl Builder<'_> {
     fn promise(&mut self, id: TopicIdPartition, found: &ScanResult) {
         let (queue, now) = (self.context.queue, self.context.at.now);
         let oldest_ms = now.wall_ms - CREDIT_TERM.as_millis() as i64;
-        let ends_soon = |at_ms| at_ms < now.wall_ms + CREDIT_TERM.as_millis() as i64;
-        if !found
-            .runs
-            .iter()
-            .any(|run| run.expires_at_ms.is_some_and(ends_soon))
+        if !found.runs.iter().any(|run| run.expires_at_ms.is_some())
             || found.marks.iter().any(|mark| mark.since_ms < oldest_ms)
         {
             return;
         }
-        let room: u64 = queue
-            .rooms()
-            .filter(|(credit, _)| credit.is_amqp)
-            .map(|(_, room)| room)
-            .sum();
+        let room = queue.amqp_room();
         let arrivals = found.runs.iter().flat_map(|run| run.span.offsets());
         if let Some(last) = arrivals
             .take(room.saturating_sub(queue.available()) as usize)

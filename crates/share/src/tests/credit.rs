@@ -78,7 +78,9 @@ fn length_spares_the_first_records_until_the_credit_ends() {
         if cancels {
             rig.receive(1, 1);
         } else {
-            rig.pass(CREDIT_TERM);
+            rig.pass(2 * CREDIT_TERM);
+            assert_eq!(rig.counts()[0], 11, "the consumer is busy with its first record");
+            rig.pass(short().lock);
         }
         assert_eq!(rig.counts()[0], 2);
     }
@@ -107,8 +109,10 @@ fn only_records_beyond_the_room_expire_on_arrival() {
     let held = rig.receive(2, 1);
     assert!(rig.ack(&held, 1, RELEASE));
     assert_eq!(rig.phase(1), Phase::Dead(DeadCause::Expired));
-    rig.pass(CREDIT_TERM);
-    assert_eq!(rig.counts(), [0, 1, 0, 12]);
+    rig.pass(2 * CREDIT_TERM);
+    assert_eq!(rig.counts(), [8, 1, 0, 4]);
+    rig.pass(QueueSettings::default().lock);
+    assert_eq!(rig.counts(), [0, 0, 0, 13]);
 }
 
 #[test]
