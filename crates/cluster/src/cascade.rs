@@ -185,5 +185,8 @@ pub fn may_owe(image: &ClusterImage, queue: &QueueImage) -> bool {
     image.feature_level >= SIXTH
         && !mutant::is_on(Mutant::EndWhileOwing)
         && (topic.is_some() || settings.dead_letter_exchange.is_some() || settings.awaits_route)
-        && queue.topics.iter().any(|own| image.topic(own.id).is_some())
+        && queue
+            .topics
+            .iter()
+            .any(|own| image.topic(own.id).is_some() || image.deleted_topic(own.id).is_some())
 }

@@ -263,6 +263,11 @@ async fn restarts(cluster: &mut Cluster) -> Result<()> {
         .await?;
     reject_one(&mut worker, "debtor").await?;
     worker.call(delete("debtor")).await?;
+    queues::connect(cluster)
+        .await?
+        .admin()
+        .delete_topic("debtor")
+        .await?;
     for is_orderly in [true, false] {
         worker.call_all([prefetch(1), consume("lasting")]).await?;
         burst(&mut worker, "lasting", 2).await?;
@@ -282,6 +287,11 @@ async fn restarts(cluster: &mut Cluster) -> Result<()> {
             cancel("lasting"),
             declare("creditor", Durable),
         ])
+        .await?;
+    queues::connect(cluster)
+        .await?
+        .admin()
+        .restore_topic("debtor", None)
         .await?;
     assert_eq!(worker.take("creditor").await?.text(), "dead");
     until_gone(cluster, "debtor").await?;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::stream::{FuturesUnordered, StreamExt as _};
-use tidelog_cluster::queue::{EndStep, QueueImage};
+use tidelog_cluster::queue::{EndStep, QueueImage, QueueSettings};
 use tidelog_cluster::routing::QueueDeclaration;
 use tidelog_cluster::{ClusterImage, may_owe, proposal};
 use tidelog_share::report::Counts;
@@ -126,10 +126,11 @@ impl QueueService {
         if self.await_end(queue.id).await {
             return Ok(());
         }
-        if queue.declaration() != Some(declaration) {
+        let image = self.image();
+        let declared = QueueSettings::trusted(&declaration.configs(image.feature_level));
+        if queue.declaration() != Some(declaration) || may_drop_more(&queue.settings, &declared) {
             return queue.check_alive(ErrorCode::DuplicateResource);
         }
-        let image = self.image();
         let topics: Vec<_> = topics_of(&image, queue).cloned().collect();
         // The first declaration needed no right to hold a topic that it created.
         let mut settings = queue.settings.clone();
@@ -153,4 +154,10 @@ impl QueueService {
 
 fn is_ending(image: &ClusterImage, id: QueueId) -> bool {
     image.queues.get(&id).is_some_and(|queue| queue.is_ending())
+}
+
+/// True if an operator's changes would cost the next queue of this name messages.
+fn may_drop_more(altered: &QueueSettings, declared: &QueueSettings) -> bool {
+    let limits = |own: &QueueSettings| (own.time_to_live, own.max_length, own.overflow);
+    altered.filter != declared.filter || limits(altered) != limits(declared)
 }

@@ -63,7 +63,22 @@ async fn owners_last(flags: &Flags) -> Result<Vec<String>> {
 async fn delete(admin: &Admin, queue: &str) -> Result<Option<Undo>> {
     let details = admin.clone().timeout(LOOKUP_TIMEOUT).queue_details(queue).await;
     for_queue(admin, queue, admin.delete_queue(queue).await).await?;
-    if let Ok(details) = details
+    let counts = details
+        .as_ref()
+        .ok()
+        .and_then(|it| it.description.summary.counts.as_ref());
+    if counts.is_some_and(|counts| counts.dead > 0)
+        && admin
+            .clone()
+            .timeout(LOOKUP_TIMEOUT)
+            .describe_queue(queue)
+            .await
+            .is_ok()
+    {
+        report!(
+            "tidelog: warning: queue {queue} stays until its dead letters are sent; `tidelog cluster health` says why they wait"
+        );
+    } else if let Ok(details) = details
         && details.has_own_topic
         && let [topic] = details.description.summary.topics.as_slice()
     {
