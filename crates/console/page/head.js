@@ -61,9 +61,7 @@ const rules = (queue) => {
 /** @type {(queue: Description) => unknown} */
 const route = ({ topics, has_own_topic: hasOwnTopic, dead_letter_topic: letters, owner }) => [
   topics.length > 0 && [hasOwnTopic ? 'It has its own topic, ' : 'It reads ', links('topics', topics), '. '],
-  letters
-    ? ['Dead letters go to ', link(['topics', letters], letters), '.']
-    : 'Dead records stay in the queue.',
+  letters ? ['Dead letters go to ', link(['topics', letters], letters), '.'] : 'It has no dead-letter topic.',
   owner && ` They are copied with the rights of ${owner}.`,
 ];
 
