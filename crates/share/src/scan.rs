@@ -17,7 +17,7 @@ use tidelog_types::{BrokerId, LeaderEpoch, Offset, TopicIdPartition};
 use crate::arrivals::{MAX_MARKS, Mark};
 use crate::ids::Span;
 use crate::labels::{Labels, PRIORITY_HEADER, hash, significant};
-use crate::limits::STEP_ENTRIES;
+use crate::limits::{CREDIT_TERM, STEP_ENTRIES};
 
 /// The header with the time before which no worker gets the record, in milliseconds since 1970.
 pub const DELIVER_AT_HEADER: &str = "tidelog.deliver-at";
@@ -340,14 +340,18 @@ impl Runs {
     }
 }
 
-/// Returns the end of a time to live, late by up to about a hundredth of it. All past times are 0.
+/// Returns the end of a time to live, late by up to about a hundredth of it. Past times are 0,
+/// unless a new coordinator may still spare them (W16).
 fn expiry(born_ms: i64, mut at_ms: i64, now_ms: i64) -> i64 {
     let lifetime_ms = at_ms.saturating_sub(born_ms);
     if (0..MIN_LIFETIME_MS).contains(&lifetime_ms) {
         at_ms = born_ms.saturating_add(MIN_LIFETIME_MS);
     }
-    if at_ms <= now_ms {
+    if at_ms <= now_ms - CREDIT_TERM.as_millis() as i64 {
         return 0;
+    }
+    if at_ms <= now_ms {
+        return at_ms - at_ms % ROUNDING_MS;
     }
     // The nearest step, so that lifetimes of 4,999 and 5,000 ms share an entry.
     round_up(

@@ -13,6 +13,7 @@ use crate::command::Outcome;
 use crate::limits::{CREDIT_TERM, SHARE_TERM};
 use crate::record::DeadCause;
 use crate::report::Phase;
+use crate::scan::EXPIRES_AT_HEADER;
 use crate::{Grant, RequestId};
 
 fn count(rig: &mut Rig, request: (RequestId, Grant)) -> usize {
@@ -142,6 +143,8 @@ fn new_coordinator_lets_nothing_expire_until_its_consumer_is_full_or_late() {
         );
         rig.follow(image.into());
         rig.fail_over(0);
+        rig.headers
+            .insert(0, (EXPIRES_AT_HEADER, (rig.now.wall_ms - 100).to_string()));
         rig.publish(3);
         rig.pass(CREDIT_TERM / 2);
         assert_eq!(rig.counts(), [3, 0, 0, 0]);
