@@ -98,6 +98,8 @@ impl Account {
     fn declaration(&self) -> Method {
         let is_late = self.queues.is_multiple_of(3);
         let mut arguments = vec![(DEAD_LETTER_EXCHANGE, if is_late { LATE } else { BOUND }.into())];
+        // Its topic then goes for good. One that can be restored would hold up a broker's removal.
+        arguments.push(("x-expires", Value::Integer(86_400_000)));
         if is_late {
             arguments.extend([
                 ("x-queue-type", "quorum".into()),
