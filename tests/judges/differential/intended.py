@@ -117,7 +117,7 @@ def rejects_out_of_order(step: Step, now: Topology) -> bool:
     if step.queue not in now.queues or not now.letter_targets(step.queue):
         return False
     chosen = now.driver.chosen(step).items()
-    orders = [[client.held[tag].number for tag in tags] for client, tags in chosen]
+    orders = [[it.held[tag].number for tag in sorted(tags)] for it, tags in chosen]
     return any(numbers != sorted(numbers) for numbers in orders)
 
 
