@@ -308,6 +308,8 @@ pub enum EventKind {
         /// The Raft node id of the lost data directory.
         node: u64,
     },
+    /// The metadata has deleted a topic for good. Its last registrations no longer hold.
+    TopicPurged { topic: TopicId },
     /// A broker deleted a replica that a move had taken from it.
     ReplicaRemoved {
         broker: BrokerId,

@@ -279,6 +279,7 @@ impl EventKind {
                 List(log)
             ),
             Self::Crashed { broker } => write!(f, "broker {broker} crashes"),
+            Self::TopicPurged { topic } => write!(f, "topic {topic} is purged"),
             Self::ReplicaRemoved { broker, partition } => {
                 write!(f, "broker {broker} deletes its former replica of {partition}")
             }

@@ -369,6 +369,11 @@ impl World {
                     partition.lose_disk(*broker);
                 }
             }
+            EventKind::TopicPurged { topic } => {
+                for (id, partition) in &mut self.partitions {
+                    partition.is_purged |= id.topic_id == *topic;
+                }
+            }
             EventKind::ReplicaRemoved { broker, partition } => self.at(*partition).lose_disk(*broker),
             EventKind::Registered {
                 partition,

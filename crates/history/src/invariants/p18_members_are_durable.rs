@@ -44,7 +44,8 @@ impl Check for MembersAreDurable {
 }
 
 fn check_members(partition: TopicIdPartition, world: &World, why: fmt::Arguments<'_>) -> Verdict {
-    let Some(known) = world.judged(partition) else {
+    // A leader that was frozen during the purge still counts its old members.
+    let Some(known) = world.judged(partition).filter(|known| !known.is_purged) else {
         return Ok(());
     };
     let Some(registration) = &known.registration else {

@@ -34,6 +34,7 @@ pub(crate) struct Partition {
     /// True if the partition has had an unclean election that its topic allowed. The new leader may
     /// lack committed records.
     pub(super) is_unclean: bool,
+    pub(crate) is_purged: bool,
     /// True if a replica's log start is only its local start.
     pub(crate) is_tiered: bool,
     pub(crate) archive: Archive,

@@ -450,6 +450,9 @@ impl Process {
                         registration: registration.clone(),
                     });
                 }
+                Change::TopicPurged { topic_id, .. } => {
+                    context.record(EventKind::TopicPurged { topic: *topic_id });
+                }
                 Change::Broker(broker) => {
                     if let Some(by) = self.proposer_of(index) {
                         let broker = broker.id;

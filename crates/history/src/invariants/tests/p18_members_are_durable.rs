@@ -51,6 +51,13 @@ pub(super) fn cases() -> Cases {
         ],
         good: vec![
             (
+                "a purged topic has no members",
+                history(then(
+                    then(one(), [EventKind::TopicPurged { topic: p0().topic_id }]),
+                    more(),
+                )),
+            ),
+            (
                 "who lags is no member",
                 history(then(
                     then(one(), then(vec![with_isr(2, &[1, 2])], more())),
