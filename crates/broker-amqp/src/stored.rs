@@ -29,6 +29,9 @@ pub(crate) const RENEWAL_INTERVAL: Duration = Duration::from_secs(5);
 const PATIENCE: Duration = Duration::from_secs(20);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 const FETCH_BYTES: usize = 1024 * 1024;
+/// A time to live or a maximum length below these does not last through a successor's wait.
+const SHORT_LIFETIME: Duration = Duration::from_mins(1);
+const SHORT_LENGTH: u64 = 1000;
 /// More acknowledgements at once are long work.
 const QUICK_ACKNOWLEDGEMENTS: usize = 2000;
 
@@ -115,8 +118,7 @@ pub(crate) async fn take_over(
         .wait_for(|state| *state == ConsumerState::Active)
         .await
         .is_ok();
-    // A queue that drops waiting messages must go on at once, as in RabbitMQ.
-    if !is_active || drops_waiting(queue) {
+    if !is_active || would_drop_soon(queue, 0) {
         return;
     }
     let mut wait = LockWait::default();
@@ -124,7 +126,11 @@ pub(crate) async fn take_over(
         let counts = client.queues.count_exactly(&client.caller, &queue.name).await;
         let epoch = client.queues.coordinator_epoch(&queue.name);
         let is_over = match counts {
-            Ok(counts) => counts.acquired == 0 || wait.is_over(epoch, Instant::now()),
+            Ok(counts) => {
+                counts.acquired == 0
+                    || would_drop_soon(queue, counts.available)
+                    || wait.is_over(epoch, Instant::now())
+            }
             // The consumer's first request reports a lasting error.
             Err(error) => !error.code.is_retriable(),
         };
@@ -133,6 +139,16 @@ pub(crate) async fn take_over(
         }
         sleep(RETRY_PAUSE).await;
     }
+}
+
+/// True if a new single active consumer must go on at once, as in RabbitMQ, while so many messages
+/// wait.
+fn would_drop_soon(queue: &QueueImage, waiting: u64) -> bool {
+    let settings = &queue.settings;
+    settings.time_to_live.is_some_and(|time| time < SHORT_LIFETIME)
+        || settings
+            .max_length
+            .is_some_and(|most| (2 * waiting).max(SHORT_LENGTH) > most)
 }
 
 /// Outlasts the locks that nobody renews. A new coordinator restarts them, so the time counts from

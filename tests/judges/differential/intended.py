@@ -163,7 +163,8 @@ INTENDED = [
     Entry(
         "A new single active consumer waits up to 20 s for the messages that others "
         "still hold, which keeps the order. RabbitMQ goes on at once, and so does a queue "
-        "with a TTL or a length limit.",
+        "that would soon drop messages: one with a TTL below a minute, or with a length "
+        "limit that is below 1,000 or half used.",
         succeeds_a_holder,
     ),
     Entry(

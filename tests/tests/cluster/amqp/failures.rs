@@ -32,7 +32,15 @@ impl Succession {
 
     async fn begin(cluster: &Cluster, queue: &str, [first, second]: [u32; 2]) -> Result<Self> {
         let (mut active, mut heir) = (connect(cluster, first).await?, connect(cluster, second).await?);
-        let single = declare_with(queue, Durable, &[("x-single-active-consumer", Value::Bool(true))]);
+        let single = declare_with(
+            queue,
+            Durable,
+            &[
+                ("x-single-active-consumer", Value::Bool(true)),
+                ("x-message-ttl", Value::Integer(3_600_000)),
+                ("x-max-length", Value::Integer(1000)),
+            ],
+        );
         active.call_all([single, prefetch(2), consume(queue)]).await?;
         heir.call(consume(queue)).await?;
         for body in ["a", "b", "c", "d"] {
