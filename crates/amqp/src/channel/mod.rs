@@ -243,7 +243,12 @@ impl<T> Channel<T> {
 
     /// True if all the client's publishes and verdicts have taken effect.
     pub const fn is_flushed(&self) -> bool {
-        self.open_publishes == 0 && self.duties[Duty::Settlement as usize] == 0
+        self.open_publishes == 0 && !self.is_settling()
+    }
+
+    /// True while a verdict of the client is on its way to a queue.
+    pub const fn is_settling(&self) -> bool {
+        self.duties[Duty::Settlement as usize] > 0
     }
 
     /// False if a method must wait, so that it sees the effect of earlier ones.

@@ -91,7 +91,7 @@ impl Session {
             }
             Task::Command(command) => channel.rules.may_begin(command.method.kind()),
             Task::Refuse(_) | Task::Publish(_) | Task::Notice(_) => true,
-            Task::CommitVerdicts | Task::Reply(_) => channel.rules.is_flushed(),
+            Task::Flush | Task::CommitVerdicts | Task::Reply(_) => channel.rules.is_flushed(),
         };
         if !may_begin {
             return None;
@@ -116,6 +116,7 @@ impl Session {
             Task::Command(command) => self.run_command(number, command),
             Task::Refuse(error) => Err(error),
             Task::Publish(publication) => self.send(number, publication),
+            Task::Flush => Ok(()),
             Task::CommitVerdicts => {
                 let all = self.channel(number)?.rules.commit_verdicts();
                 self.apply(number, all);

@@ -13,6 +13,7 @@ use tidelog_cluster::route::{Envelope, Route};
 use tidelog_types::Refusal;
 use tokio::sync::watch;
 
+use super::state::{Source, Task};
 use super::{HEAVY_EFFORT, Session};
 use crate::convert::{error_of, headers_of, record_of};
 
@@ -73,6 +74,12 @@ impl Session {
 
     fn send_now(&mut self, number: u16, publication: Publication) -> Result<(), Error> {
         let route = self.route(&publication)?;
+        if self.would_overtake_ack(number, &route) {
+            let (backlog, size_bytes) = (&mut self.channel(number)?.backlog, publication.size_bytes());
+            backlog.push_front(Task::Publish(publication), size_bytes);
+            backlog.push_front(Task::Flush, 0);
+            return Ok(());
+        }
         let Publication {
             message,
             is_mandatory,
@@ -98,6 +105,20 @@ impl Session {
                 session.publishes.unconfirmed_bytes -= parcel.size_bytes;
                 Ok(())
             }
+        })
+    }
+
+    /// True if a message's queue has a length limit, and may not know yet that this channel's acks
+    /// have made room.
+    fn would_overtake_ack(&self, number: u16, route: &Route) -> bool {
+        let Some(channel) = self.channels.get(&number).filter(|own| own.rules.is_settling()) else {
+            return false;
+        };
+        let mut targets = route.stored.iter().chain(&route.sharers);
+        targets.any(|target| {
+            let mut consumers = channel.consumers.values().filter_map(|id| self.consumers.get(id));
+            target.queue.settings.max_length.is_some()
+                && consumers.any(|own| matches!(&own.source, Source::Stored(feed) if feed.attachment.queue().id == target.queue.id))
         })
     }
 

@@ -42,8 +42,10 @@ pub(super) enum Task {
     Command(Command),
     /// A message that was refused while its frames arrived.
     Refuse(Error),
-    /// A message of a transaction that is being committed.
+    /// A message of a transaction that is being committed, or one behind a flush.
     Publish(Publication),
+    /// Only waits until the earlier publishes and verdicts are stored.
+    Flush,
     CommitVerdicts,
     Reply(Method),
     /// A method of the broker's own, which must follow the reply to the current one.

@@ -8,7 +8,8 @@ use tidelog_client::{NewQueue, NewTopic};
 use tidelog_tests::amqp::client::AmqpClient;
 use tidelog_tests::amqp::methods::Flag::{AutoDelete, Durable, Exclusive, Passive};
 use tidelog_tests::amqp::methods::{
-    DEAD_LETTER_EXCHANGE, bind, cancel, consume, declare, declare_with, delete, prefetch, reject, table, text,
+    DEAD_LETTER_EXCHANGE, ack, bind, cancel, consume, declare, declare_with, delete, prefetch, reject, table,
+    text,
 };
 use tidelog_tests::amqp::{self, connect, stored_bodies};
 use tidelog_tests::cluster::{Cluster, READY};
@@ -23,6 +24,10 @@ async fn no_confirmed_message_vanishes() -> Result<()> {
         ("a late target", late_target(&cluster).boxed_local()),
         ("a missing target", missing_target(&cluster).boxed_local()),
         ("a burst", burst_within_prefetch(&cluster).boxed_local()),
+        (
+            "publishes behind acks",
+            publishes_behind_acks(&cluster).boxed_local(),
+        ),
         ("a successor", successor(&cluster).boxed_local()),
         ("message ids", message_ids(&cluster).boxed_local()),
         (
@@ -158,6 +163,27 @@ async fn burst_within_prefetch(cluster: &Cluster) -> Result<()> {
         burst(&mut worker, &queue, 200).await?;
         for number in 0..200 {
             assert_eq!(worker.delivery().await?.text(), number.to_string(), "{queue}");
+        }
+    }
+    Ok(())
+}
+
+async fn publishes_behind_acks(cluster: &Cluster) -> Result<()> {
+    let mut worker = connect(cluster, 1).await?;
+    let queue = declare_with("refilled", Durable, &[("x-max-length", Value::Integer(2))]);
+    worker
+        .call_all([queue, prefetch(10), consume("refilled")])
+        .await?;
+    for _ in 0..10 {
+        burst(&mut worker, "refilled", 10).await?;
+        let mut acks = Vec::new();
+        for number in 0..10 {
+            let message = worker.delivery().await?;
+            assert_eq!(message.text(), number.to_string());
+            acks.push(ack(message.tag));
+        }
+        for method in acks {
+            worker.send(method).await?;
         }
     }
     Ok(())
