@@ -68,13 +68,12 @@ impl Session {
     pub(super) fn stop_feed(&mut self, number: u16, feed: Feed) {
         feed.recall.cancel();
         self.owe(number, Duty::Settlement, 2);
+        let is_unwanted =
+            self.client.is_stopping() || (self.end.is_socket_closed && self.client.exchanges.was_paused());
         // After an error, the service goes on trying.
-        self.spawn(
-            feed.attachment.detach(self.client.is_stopping()),
-            move |session, _| {
-                session.discharge(number, Duty::Settlement, 1);
-            },
-        );
+        self.spawn(feed.attachment.detach(is_unwanted), move |session, _| {
+            session.discharge(number, Duty::Settlement, 1);
+        });
         if let Some(worker) = feed.worker {
             self.retire(number, worker);
         }

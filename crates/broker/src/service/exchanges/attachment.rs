@@ -113,12 +113,12 @@ impl Attachment {
     }
 
     /// Like a drop, but waits for the result. Every broker then knows if the queue is deleted.
-    /// `is_stopping` is true if the consumer ends because its broker does.
-    pub async fn detach(mut self, is_stopping: bool) -> Result<(), Refusal> {
+    /// `is_unwanted` is true if the consumer ends because its broker stops or stood still.
+    pub async fn detach(mut self, is_unwanted: bool) -> Result<(), Refusal> {
         if !self.begin_detach() {
             return Ok(());
         }
-        let commit = self.service.shared.committer.owe(self.farewell(is_stopping));
+        let commit = self.service.shared.committer.owe(self.farewell(is_unwanted));
         let (service, shared) = (&self.service, &self.service.shared);
         let index = service.patiently(commit.index()).await?;
         service.patiently(shared.spread.wait_for_healthy(index)).await?;
@@ -129,8 +129,8 @@ impl Attachment {
         Ok(())
     }
 
-    fn farewell(&self, is_stopping: bool) -> Edit {
-        let is_forced = is_stopping || self.service.tenure().is_err() || self.tenure.has_ended();
+    fn farewell(&self, is_unwanted: bool) -> Edit {
+        let is_forced = is_unwanted || self.service.tenure().is_err() || self.tenure.has_ended();
         if is_forced && self.service.shared.queues.image().feature_level >= level::SIXTH {
             Edit::Evict(self.id)
         } else {

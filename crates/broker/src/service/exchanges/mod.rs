@@ -125,6 +125,11 @@ impl ExchangeService {
         self.shared.presence.tenure()
     }
 
+    /// True if this broker has just stood still, so that clients may have given up on it.
+    pub fn was_paused(&self) -> bool {
+        self.shared.presence.was_paused()
+    }
+
     /// Returns a wait, unless the messages that have arrived so far may be routed at once (A3). The
     /// wait also ends with this broker's session, after which routing fails.
     pub fn lease_wait(&self) -> Option<impl Future<Output = ()> + Send + use<>> {

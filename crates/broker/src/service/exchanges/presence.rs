@@ -19,6 +19,10 @@ use crate::ticks;
 
 /// Interval between checks of the broker's session, which can run out without any event.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// A longer time between two checks means that the broker stood still.
+const PAUSE: Duration = Duration::from_millis(2500);
+/// Time after a pause in which the broker finds the connections that were closed meanwhile.
+const AFTER_PAUSE: Duration = Duration::from_secs(5);
 
 /// An unbroken time in which this broker serves as one incarnation. The cluster may remove its
 /// consumers and claims afterwards, so their connections must end with it. Cheap to clone.
@@ -58,6 +62,27 @@ struct State {
     last_consumer: u64,
     /// The time at which this broker's last report of each queue's use began.
     touches: HashMap<QueueId, Instant>,
+    pauses: Pauses,
+}
+
+#[derive(Default)]
+struct Pauses {
+    last_check: Option<Instant>,
+    last_end: Option<Instant>,
+}
+
+impl Pauses {
+    /// Notes that the broker runs, and returns true shortly after a pause.
+    fn check(&mut self, now: Instant) -> bool {
+        if self
+            .last_check
+            .replace(now)
+            .is_some_and(|last| now > last + PAUSE)
+        {
+            self.last_end = Some(now);
+        }
+        self.last_end.is_some_and(|end| now < end + AFTER_PAUSE)
+    }
 }
 
 impl Presence {
@@ -74,7 +99,7 @@ impl Presence {
         let (mut images, mut serving) = (self.metadata.subscribe(), self.replicas.watch_serving());
         let mut checks = ticks::every(CHECK_INTERVAL);
         loop {
-            drop(self.current());
+            self.current().pauses.check(Instant::now());
             tokio::select! {
                 changed = images.changed() => if changed.is_err() { return },
                 changed = serving.changed() => if changed.is_err() { return },
@@ -96,6 +121,10 @@ impl Presence {
         };
         level::check_routing(&state.image)?;
         Ok(tenure.clone())
+    }
+
+    pub(super) fn was_paused(&self) -> bool {
+        self.state.lock().pauses.check(Instant::now())
     }
 
     pub(super) fn new_consumer(&self) -> Result<ConsumerId, Refusal> {
@@ -207,5 +236,17 @@ impl State {
             }
         }
         self.image = image;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pause_counts_from_the_first_check_after_it_for_a_while() {
+        let (mut pauses, began) = (Pauses::default(), Instant::now());
+        let results = [0, 2, 5, 7, 9, 10].map(|seconds| pauses.check(began + Duration::from_secs(seconds)));
+        assert_eq!(results, [false, false, true, true, true, false]);
     }
 }
