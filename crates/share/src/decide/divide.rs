@@ -14,6 +14,8 @@ pub(super) struct Division<'a> {
     free: Option<u64>,
     /// Number of workers that have not had their turn.
     takers: u64,
+    /// The part that each gets at least, if it has room. Workers with little room leave others more.
+    level: u64,
     /// If consumers differ in priority: for each, their room and the number of those that have any.
     ranks: BTreeMap<i32, (u64, u64)>,
 }
@@ -42,17 +44,24 @@ impl<'a> Division<'a> {
         }
         let shares = queue.consumers.shares.values();
         let kept: u64 = shares.clone().map(|share| share.records).sum();
+        let free = supply.map(|supply| supply.saturating_sub(kept));
+        let rooms = shares.map(|share| share.room).filter(|room| *room > 0);
+        let takers = (queue.waiters.count() + rooms.clone().count()) as u64;
+        let rooms = rooms.chain(queue.waiters.iter().map(|waiter| wanted(&waiter.acquire)));
+        // With fewer records than workers, the level is not worth a look at each.
+        let plenty = free.filter(|free| takers > 1 && *free > takers && ranks.is_empty());
         Self {
             queue,
-            free: supply.map(|supply| supply.saturating_sub(kept)),
-            takers: (queue.waiters.count() + shares.filter(|share| share.room > 0).count()) as u64,
+            free,
+            takers,
+            level: plenty.map_or(0, |free| level(free, rooms.collect())),
             ranks,
         }
     }
 
     /// Begins a waiting worker's turn, and returns the most records that it may take.
     pub(super) fn quota(&mut self, acquire: &Acquire) -> u64 {
-        let wanted = acquire.max_records.clamp(1, MAX_ACQUIRED_RECORDS).into();
+        let wanted = wanted(acquire);
         let mut takers = self.takers;
         self.takers -= 1;
         // An empty answer to a short poll means that no record is available.
@@ -69,7 +78,7 @@ impl<'a> Division<'a> {
                 (takers, *count) = ((*count).max(1), count.saturating_sub(1));
             }
         }
-        (self.kept_for(acquire.session) + free.div_ceil(takers)).min(wanted)
+        (self.kept_for(acquire.session) + free.div_ceil(takers).max(self.level.min(free))).min(wanted)
     }
 
     pub(super) fn note_taken(&mut self, session: SessionId, records: u64) {
@@ -87,7 +96,7 @@ impl<'a> Division<'a> {
         shares
             .filter(|(_, share)| share.room > 0)
             .map_while(move |(session, share)| {
-                let records = free.div_ceil(takers).min(share.room);
+                let records = free.div_ceil(takers).max(self.level.min(free)).min(share.room);
                 (free, takers) = (free - records, takers - 1);
                 (records > 0).then_some((*session, records))
             })
@@ -100,4 +109,20 @@ impl<'a> Division<'a> {
             .get(&session)
             .map_or(0, |share| share.records)
     }
+}
+
+fn wanted(acquire: &Acquire) -> u64 {
+    acquire.max_records.clamp(1, MAX_ACQUIRED_RECORDS).into()
+}
+
+/// Returns the largest part that `records` give every worker, as far as its room goes.
+fn level(mut records: u64, mut rooms: Vec<u64>) -> u64 {
+    rooms.sort_unstable();
+    for (room, takers) in rooms.iter().zip((1..=rooms.len() as u64).rev()) {
+        if *room > records / takers {
+            return records / takers;
+        }
+        records -= room;
+    }
+    u64::MAX
 }

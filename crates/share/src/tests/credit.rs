@@ -47,6 +47,14 @@ fn burst_is_divided_also_among_consumers_between_requests() {
 }
 
 #[test]
+fn consumers_with_little_room_leave_equal_parts_to_the_others() {
+    let mut rig = Rig::new(QueueSettings::default(), 0);
+    let all = [(1, 250), (2, 2), (3, 2), (4, 250)].map(|(session, room)| rig.consume(session, room, 0));
+    rig.publish(100);
+    assert_eq!(all.map(|request| count(&mut rig, request)), [48, 2, 2, 48]);
+}
+
+#[test]
 fn part_of_a_silent_consumer_goes_to_short_polls_at_once_and_to_others_soon() {
     let mut rig = between_requests(QueueSettings::default());
     rig.consume(2, 10, 0);
