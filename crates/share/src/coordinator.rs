@@ -14,7 +14,8 @@ use crate::command::{Command, Effect, Task};
 use crate::decide::{self, Context, Decision, Note};
 use crate::ids::Place;
 use crate::labels::Labels;
-use crate::limits::Limits;
+use crate::limits::{CREDIT_TERM, Limits};
+use crate::lookahead::Lookahead;
 use crate::meter;
 use crate::partition::{Partition, Source};
 use crate::queue::Queue;
@@ -40,6 +41,8 @@ pub struct Coordinator {
     metadata: Arc<ClusterImage>,
     queues: BTreeMap<QueueId, Queue>,
     shares: Shares,
+    /// Number of finished entries in all queues.
+    finished_count: usize,
     /// The queues that may have a task.
     changed: BTreeSet<QueueId>,
     /// The queues with an agenda. They take turns, and every other queue goes first.
@@ -74,7 +77,8 @@ impl Coordinator {
             limits,
             metadata,
             queues: BTreeMap::new(),
-            shares: Shares::new(limits.coordinator_entries),
+            shares: Shares::default(),
+            finished_count: 0,
             changed: BTreeSet::new(),
             busy: VecDeque::new(),
             wakes: BTreeSet::new(),
@@ -146,8 +150,11 @@ impl Coordinator {
         }
     }
 
-    pub const fn shares(&self) -> &Shares {
-        &self.shares
+    /// Makes a new coordinator pool its entries with the others of its broker.
+    #[must_use]
+    pub fn sharing(mut self, shares: Shares) -> Self {
+        self.shares = shares;
+        self
     }
 
     /// Returns the backlogs of all queues, without waking any.
@@ -223,14 +230,20 @@ impl Coordinator {
     }
 
     fn circumstances(&self, id: QueueId, now: Now) -> Circumstances {
-        let is_crowded = !self.shares.has_room(id);
+        let (queue, mut limits) = (self.queues.get(&id), self.limits);
+        let partitions = queue.map_or(0, |own| own.partitions.len());
+        if self.finished_count > limits.coordinator_entries {
+            let part = limits.coordinator_entries / (self.queues.len() * partitions).max(1);
+            limits.finished_entries = part.max(1).min(limits.finished_entries);
+        }
         Circumstances {
             now,
-            limits: self.limits,
-            max_entries: if is_crowded {
-                self.limits.crowded_list_entries
-            } else {
-                self.limits.list_entries
+            limits,
+            ahead: Lookahead {
+                limits,
+                partitions,
+                is_crowded: !self.shares.has_room(id),
+                has_workers: queue.is_some_and(|own| own.asked_until > now.monotonic),
             },
             metadata_index: self.metadata.index,
             may_scan_ahead: self.metadata.feature_level >= level::FIFTH,
@@ -244,7 +257,9 @@ impl Coordinator {
         let queue = self.queues.entry(place.queue).or_default();
         let partition = queue.partitions.entry(place.partition).or_default();
         queue.entry_count -= partition.list.entries().len();
+        self.finished_count -= partition.finished.len();
         partition.change(change, self.now.is_some());
+        self.finished_count += partition.finished.len();
         queue.entry_count += partition.list.entries().len();
     }
 
@@ -255,6 +270,9 @@ impl Coordinator {
         let now = self.now.unwrap_or_default();
         match note {
             Note::Wait(waiter) => {
+                if waiter.acquire.only.as_ref().is_none_or(|only| !only.is_empty()) {
+                    queue.asked_until = queue.asked_until.max(waiter.deadline + CREDIT_TERM);
+                }
                 queue.name(waiter.acquire.session, Arc::clone(&waiter.acquire.worker));
                 queue.waiters.add(*waiter);
             }
@@ -372,7 +390,7 @@ impl Coordinator {
         } else {
             self.unwatched.remove(&id);
         }
-        let room_check = (!self.shares.has_room(id)).then_some(at.now.monotonic + ROOM_CHECK);
+        let room_check = at.ahead.is_crowded.then_some(at.now.monotonic + ROOM_CHECK);
         let wake = queue.next_wake(at).into_iter().chain(room_check).min();
         if let Some(old) = std::mem::replace(&mut queue.wake, wake) {
             self.wakes.remove(&(old, id));
@@ -381,6 +399,15 @@ impl Coordinator {
             self.wakes.insert((wake, id));
         } else if queue.image.is_none() && queue.partitions.is_empty() {
             self.queues.remove(&id);
+        }
+    }
+}
+
+impl Drop for Coordinator {
+    fn drop(&mut self) {
+        if self.now.is_some() {
+            self.shares
+                .leave(self.limits.coordinator_entries, self.queues.keys());
         }
     }
 }
@@ -399,6 +426,7 @@ impl Machine for Coordinator {
     fn start(&mut self, end: Offset, now: Now) {
         (self.log_end, self.now) = (end, Some(now.monotonic));
         self.started = now.monotonic;
+        self.shares.join(self.limits.coordinator_entries);
         for partition in self
             .queues
             .values_mut()

@@ -13,6 +13,7 @@
 //! - `index`, `line`, `tenants`, `user_locks`: find entries by their state, and order them
 //! - `decide`: one file for each kind of decision, made on a `draft` of a list
 //! - `schedule`: the work that it starts by itself
+//! - `lookahead`, `shares`: bound its memory
 //! - `arrivals`, `meter`: measure rates, and the time that records wait
 //! - `audit`: finds open records that the log no longer has
 //!
@@ -65,6 +66,8 @@
 //!   W4 and Q13 do not apply.
 //! - W18: A deleted queue hands out nothing, and stays until its dead records are copied. Among
 //!   those are the ones that had expired, or exceeded its length, before it scanned them.
+//! - W19: A queue takes over only the runs that its share has room for. With a time to live, it
+//!   knows only its next few records, unless newer ones may overtake or push out those.
 //!
 //! # Invariants
 //!
@@ -100,6 +103,7 @@ pub mod labels;
 pub mod limits;
 mod line;
 mod list;
+mod lookahead;
 mod meter;
 pub mod moves;
 mod partition;

@@ -40,8 +40,8 @@ pub struct Limits {
     /// Number of a partition's entries at which scanning stops. First deliveries stop at twice as
     /// many, unless most of them wait for one.
     pub list_entries: usize,
-    /// Number of entries that a coordinator divides between users, and then between their queues.
-    /// One queue alone gets about half.
+    /// Number of entries that a coordinator adds to its broker's [`crate::Shares`]. Beyond as many
+    /// finished ones, its partitions remember fewer.
     pub coordinator_entries: usize,
     /// Replaces `list_entries` for a queue that has reached its share.
     pub crowded_list_entries: usize,

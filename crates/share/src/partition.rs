@@ -12,7 +12,7 @@ use crate::arrivals::Arrivals;
 use crate::audit::Audit;
 use crate::filters::Filters;
 use crate::ids::Span;
-use crate::limits::{CREDIT_TERM, Limits};
+use crate::limits::CREDIT_TERM;
 use crate::list::List;
 use crate::record::{Bounds, Change, FinishedEntry, Key, State};
 use crate::report::{Density, Hindrance};
@@ -207,20 +207,6 @@ impl Partition {
         self.scan.running.is_none() && self.bounds.is_some() && self.is_usable()
     }
 
-    /// True if the list has room for a scan, and the next record to go may not be in it.
-    pub(crate) fn wants_records(&self, settings: &QueueSettings, limits: Limits, max_entries: usize) -> bool {
-        let index = self.list.index();
-        let is_running_out = index.counts.available <= limits.lookahead_records / 2 || index.unblocked() == 0;
-        let needs_newest = settings.ranking.lets_overtake() || kept_length(settings).is_some();
-        // Most quorum queues use no priorities, so they look further only while that is cheap.
-        let seeks_urgent = settings.ranking.is_quorum
-            && index.counts.acquired > 0
-            && (self.list.entries().len() as u64) < limits.lookahead_records.min(max_entries as u64 / 2);
-        (is_running_out || needs_newest || seeks_urgent)
-            && !self.is_closed
-            && self.list.entries().len() < max_entries
-    }
-
     /// Returns the records whose time to live has ended, unless they are on their way (W16).
     pub(crate) fn expired(&self, now_ms: i64) -> impl Iterator<Item = Span> {
         let due = self.list.index().expiries.range(..=(now_ms, Offset::MAX));
@@ -251,8 +237,9 @@ impl Partition {
     /// Returns what holds up the partition. `max_entries` is the size of a full list.
     pub(crate) fn hindrance(&self, settings: &QueueSettings, max_entries: usize) -> Option<Hindrance> {
         let (counts, ranking) = (self.list.index().counts, &settings.ranking);
-        // Keys and filters split a backlog into many entries. That holds up no record that is due.
-        let is_split = ranking.orders_by_key || !settings.filter.is_empty();
+        // These split a backlog into many entries. That holds up no record that is due.
+        let is_split =
+            ranking.orders_by_key || !settings.filter.is_empty() || settings.time_to_live.is_some();
         let is_backlog = is_split && !ranking.lets_overtake() && self.list.index().unblocked() > 0;
         match self.source {
             Source::Absent => None,

@@ -64,6 +64,7 @@ impl Peek {
             metadata_index: image.index,
             start: ScanStart::Offset(page.next, None),
             max_records: SCAN_RECORDS,
+            max_runs: SCAN_RECORDS,
             delay: settings.delay,
             time_to_live: settings.time_to_live,
             filter,

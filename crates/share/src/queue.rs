@@ -34,6 +34,8 @@ pub(crate) struct Queue {
     /// Number of open entries in all partitions.
     pub(crate) entry_count: usize,
     pub(crate) waiters: Waiters,
+    /// The time until which the queue counts as having workers.
+    pub(crate) asked_until: Duration,
     pub(crate) consumers: Consumers,
     /// Empty without fair shares.
     pub(crate) tenants: Tenants,

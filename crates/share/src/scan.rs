@@ -40,6 +40,7 @@ pub struct Scan {
     pub metadata_index: MetadataIndex,
     pub start: ScanStart,
     pub max_records: u32,
+    pub max_runs: u32,
     /// The queue's delay and time to live. Both count from a record's timestamp.
     pub delay: Duration,
     pub time_to_live: Option<Duration>,
@@ -166,6 +167,15 @@ pub fn plan(from: Offset, is_eager: bool, log: LeaderLog) -> Plan {
 }
 
 impl ScanResult {
+    /// Leaves all but the first runs to the next scan. At least one stays.
+    pub(crate) fn keep_runs(&mut self, count: usize) {
+        if let Some(run) = self.runs.get(count.max(1)) {
+            self.next = run.span.first;
+            self.runs.truncate(count.max(1));
+            self.marks.retain(|mark| mark.first < self.next);
+        }
+    }
+
     /// Returns the result of a scan that covers no offset.
     pub const fn empty(at: Offset, log: LeaderLog) -> Self {
         Self {
@@ -202,7 +212,7 @@ impl Runs {
     /// True if no further record may be added.
     pub fn is_full(&self) -> bool {
         self.records >= self.scan.max_records
-            || self.result.runs.len() >= STEP_ENTRIES
+            || self.result.runs.len() > STEP_ENTRIES.min(self.scan.max_runs as usize)
             || self.scan.until.is_some_and(|until| self.result.next >= until)
     }
 
@@ -336,6 +346,9 @@ impl Runs {
     /// Returns the result. `read_until` is the offset up to which every record was offered.
     pub fn finish(mut self, read_until: Offset) -> ScanResult {
         self.skip_to(read_until);
+        // Only the beginning of a further run shows that the last one is whole.
+        self.result
+            .keep_runs(STEP_ENTRIES.min(self.scan.max_runs as usize));
         self.result
     }
 }

@@ -11,6 +11,7 @@ use tidelog_types::mutant::{self, Mutant};
 
 use crate::command::Task;
 use crate::limits::{CREDIT_TERM, Limits};
+use crate::lookahead::Lookahead;
 use crate::partition::{Partition, Source};
 use crate::queue::Queue;
 use crate::record::monotonic_at;
@@ -25,8 +26,7 @@ const FEW_PARTITIONS: usize = 16;
 pub(crate) struct Circumstances {
     pub(crate) now: Now,
     pub(crate) limits: Limits,
-    /// The size of a full list.
-    pub(crate) max_entries: usize,
+    pub(crate) ahead: Lookahead,
     pub(crate) metadata_index: MetadataIndex,
     /// True if every broker's reads observe the scan's epoch (W13).
     pub(crate) may_scan_ahead: bool,
@@ -158,7 +158,7 @@ impl Queue {
         }
         let now = at.now.monotonic;
         let is_wanted = || {
-            partition.wants_records(settings, at.limits, at.max_entries)
+            at.ahead.wants_records(partition, settings)
                 || partition.has_new_leader()
                 || partition.must_change_filter(settings, at.metadata_index)
         };
@@ -224,7 +224,7 @@ impl Partition {
 
     fn next_audit(&self, at: Circumstances) -> Option<Duration> {
         self.audit
-            .due(&self.list, self.list.entries().len() >= at.max_entries)
+            .due(&self.list, self.list.entries().len() >= at.ahead.max_entries())
     }
 
     fn upkeep(

@@ -1,24 +1,28 @@
-//! Divides a coordinator's entries between the creators of its queues, and each creator's part
-//! between its queues. All queues without a known creator count as one user's.
+//! Divides the entries of a broker's coordinators between the creators of their queues, and each
+//! creator's part between its queues. All queues without a known creator count as one user's. Each
+//! coordinator brings its part of the capacity, so a broker has room for those that it inherits.
 //!
-//! A queue can exceed its share, by running scans, by workers that split its entries, or by what an
+//! A queue can exceed its share, by its last scan, by workers that split its entries, or by what an
 //! older version stored. It then scans no further, and loses nothing. The part above the largest
 //! possible share is not counted, so that it takes no room from others.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tidelog_cluster::holdings::Holdings;
 use tidelog_cluster::queue::QueueImage;
 use tidelog_types::fair;
 use tidelog_types::{GroupId, QueueId, UserName};
 
-/// The open entries of one coordinator's queues.
+/// The open entries of one broker's queues. Its clones count together.
+#[derive(Debug, Clone, Default)]
+pub struct Shares(Arc<Mutex<Ledger>>);
+
 #[derive(Debug, Default)]
-pub struct Shares {
-    pub capacity: usize,
+struct Ledger {
+    capacity: usize,
     /// Number of times that a queue has grown to its share.
-    pub shortages: u64,
+    shortages: u64,
     /// The queues that have entries, with their number.
     queues: BTreeMap<QueueId, (Arc<QueueImage>, usize)>,
     /// The counted entries of each creator's queues.
@@ -32,20 +36,71 @@ fn creator(queue: &QueueImage) -> Option<&UserName> {
 }
 
 impl Shares {
-    pub(crate) fn new(capacity: usize) -> Self {
-        Self {
-            capacity,
-            ..Self::default()
-        }
+    fn ledger(&self) -> MutexGuard<'_, Ledger> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Iterates over the queues that have entries, each with their number.
-    pub fn holders(&self) -> impl Iterator<Item = (&GroupId, usize)> {
-        self.queues.values().map(|(queue, held)| (&queue.name, *held))
+    pub fn capacity(&self) -> usize {
+        self.ledger().capacity
+    }
+
+    pub fn shortages(&self) -> u64 {
+        self.ledger().shortages
+    }
+
+    /// Returns the queues that have entries, each with their number.
+    pub fn holders(&self) -> Vec<(GroupId, usize)> {
+        let ledger = self.ledger();
+        ledger
+            .queues
+            .values()
+            .map(|(queue, held)| (queue.name.clone(), *held))
+            .collect()
+    }
+
+    /// Adds the capacity of a coordinator that starts.
+    pub(crate) fn join(&self, capacity: usize) {
+        let mut ledger = self.ledger();
+        ledger.capacity += capacity;
+        ledger.count_all();
+    }
+
+    pub(crate) fn leave<'a>(&self, capacity: usize, queues: impl Iterator<Item = &'a QueueId>) {
+        let mut ledger = self.ledger();
+        for id in queues {
+            ledger.queues.remove(id);
+        }
+        ledger.capacity = ledger.capacity.saturating_sub(capacity);
+        ledger.count_all();
     }
 
     /// Records how many entries a queue has now. A deleted queue has no image, and does not count.
-    pub(crate) fn set(&mut self, id: QueueId, image: Option<&Arc<QueueImage>>, entries: usize) {
+    pub(crate) fn set(&self, id: QueueId, image: Option<&Arc<QueueImage>>, entries: usize) {
+        self.ledger().set(id, image, entries);
+    }
+
+    /// True if the queue is below its share. An empty one always is.
+    pub(crate) fn has_room(&self, id: QueueId) -> bool {
+        self.ledger().has_room(id)
+    }
+
+    /// Says which user holds the most, or which queue if that user is the creator of `id`.
+    pub(crate) fn largest(&self, id: QueueId) -> Option<String> {
+        self.ledger().largest(id)
+    }
+}
+
+impl Ledger {
+    fn count_all(&mut self) {
+        let queues = std::mem::take(&mut self.queues);
+        (self.creators, self.used) = (Holdings::default(), 0);
+        for (queue, held) in queues.values() {
+            self.count(creator(queue), (0, *held));
+        }
+        self.queues = queues;
+    }
+
+    fn set(&mut self, id: QueueId, image: Option<&Arc<QueueImage>>, entries: usize) {
         let had_room = self.has_room(id);
         if let Some((queue, held)) = self.queues.remove(&id) {
             self.count(creator(&queue), (held, 0));
@@ -66,8 +121,7 @@ impl Shares {
         self.used += self.creators.held(user).min(of_user);
     }
 
-    /// True if the queue is below its share. An empty one always is.
-    pub(crate) fn has_room(&self, id: QueueId) -> bool {
+    fn has_room(&self, id: QueueId) -> bool {
         let Some((queue, held)) = self.queues.get(&id) else {
             return true;
         };
@@ -78,8 +132,7 @@ impl Shares {
         fair::room(part, of_user, *held) > 0 || (is_small && self.used < self.capacity)
     }
 
-    /// Says which user holds the most, or which queue if that user is the creator of `id`.
-    pub(crate) fn largest(&self, id: QueueId) -> Option<String> {
+    fn largest(&self, id: QueueId) -> Option<String> {
         let own = creator(&self.queues.get(&id)?.0);
         if let Some((user, held)) = self.creators.largest()
             && own != Some(user)
@@ -87,7 +140,7 @@ impl Shares {
         {
             return Some(format!("the queues of user {user} hold {held}"));
         }
-        let (name, held) = self.holders().max_by_key(|(_, held)| *held)?;
-        Some(format!("queue \"{name}\" holds {held}"))
+        let (queue, held) = self.queues.values().max_by_key(|(_, held)| *held)?;
+        Some(format!("queue \"{}\" holds {held}", queue.name))
     }
 }

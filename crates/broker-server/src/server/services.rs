@@ -105,7 +105,7 @@ impl Components<'_> {
             groups.clone(),
             Arc::clone(&validator),
             authorizer.clone(),
-            metrics,
+            (metrics, config.memory_budget_bytes as usize),
         );
         let transactions = tidelog_transaction::Settings {
             max_bytes: coordinator_bytes(config),

@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tidelog_cluster::image::ClusterImage;
-use tidelog_fair::{Limit, Party, Reading};
-use tidelog_share::{Command, Coordinator, Limits, Record};
+use tidelog_fair::{Limit, Party, Reading, Resources};
+use tidelog_share::{Command, Coordinator, Limits, Record, Shares};
+use tidelog_types::limits::SHARE_GROUP_STATE_PARTITIONS;
 use tidelog_types::{LeaderEpoch, PartitionIndex, TopicName};
 use tokio::sync::mpsc;
 
@@ -19,7 +20,51 @@ use crate::coordinator::Kind;
 /// Queue coordinators on `__share_group_state`.
 pub(super) struct QueueKind {
     pub(super) leaders: PartitionLeaders,
-    pub(super) rights: Arc<dyn CopyRights>,
+    rights: Arc<dyn CopyRights>,
+    shares: Shares,
+    limits: Limits,
+}
+
+/// The memory of a run with its indexes, in bytes.
+const RUN_BYTES: usize = 448;
+/// The least memory for the runs of all coordinators, in bytes.
+const MIN_RUNS_BYTES: usize = 256 * 1024 * 1024;
+
+impl QueueKind {
+    pub(super) fn new(
+        leaders: PartitionLeaders,
+        rights: Arc<dyn CopyRights>,
+        resources: &Resources,
+        memory_budget_bytes: usize,
+    ) -> Self {
+        let shares = Shares::default();
+        let all = shares.clone();
+        resources.report(move || {
+            let holders = all
+                .holders()
+                .into_iter()
+                .map(|(name, held)| (Party::Queue(name), held));
+            Some(Reading {
+                limit: Limit {
+                    name: "queue_runs",
+                    unit: "runs",
+                    capacity: all.capacity(),
+                },
+                holders: holders.collect(),
+                shortages: all.shortages(),
+            })
+        });
+        let runs = memory_budget_bytes.max(MIN_RUNS_BYTES) / RUN_BYTES;
+        Self {
+            leaders,
+            rights,
+            shares,
+            limits: Limits {
+                coordinator_entries: runs / SHARE_GROUP_STATE_PARTITIONS as usize,
+                ..Limits::default()
+            },
+        }
+    }
 }
 
 impl Kind for QueueKind {
@@ -39,7 +84,7 @@ impl Kind for QueueKind {
     }
 
     fn machine(&self, leadership: (PartitionIndex, LeaderEpoch), image: Arc<ClusterImage>) -> Coordinator {
-        Coordinator::new(leadership, image, Limits::default())
+        Coordinator::new(leadership, image, self.limits).sharing(self.shares.clone())
     }
 
     fn replies(&self, results: mpsc::Sender<Command>) -> Jobs {
@@ -54,21 +99,9 @@ impl Kind for QueueKind {
         coordinator.queue_count()
     }
 
-    fn readings(coordinator: &Coordinator) -> Vec<Reading> {
-        let shares = coordinator.shares();
-        let holders = shares
-            .holders()
-            .map(|(name, held)| (Party::Queue(name.clone()), held));
-        let limit = Limit {
-            name: "queue_runs",
-            unit: "runs",
-            capacity: shares.capacity,
-        };
-        vec![Reading {
-            limit,
-            holders: holders.collect(),
-            shortages: shares.shortages,
-        }]
+    /// The coordinators share one limit, which reports itself.
+    fn readings(_: &Coordinator) -> Vec<Reading> {
+        Vec::new()
     }
 
     fn encode(record: &Record) -> (Bytes, Option<Bytes>) {

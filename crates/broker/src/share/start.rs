@@ -35,7 +35,7 @@ pub fn start(
     groups: Groups<ReplicaLog>,
     validator: Arc<BatchValidator>,
     rights: Arc<dyn CopyRights>,
-    metrics: &Metrics,
+    (metrics, memory_budget_bytes): (&Metrics, usize),
 ) -> (Dispatcher, ShareService) {
     let (metadata, replicas, stop) = (host.metadata, host.replicas, host.stop);
     let leader = Arc::new(Leader::new(Arc::clone(replicas), metadata.clone(), validator));
@@ -51,10 +51,7 @@ pub fn start(
     let leaders = PartitionLeaders {
         brokers: Arc::clone(&brokers),
     };
-    let kind = QueueKind {
-        leaders: leaders.clone(),
-        rights,
-    };
+    let kind = QueueKind::new(leaders.clone(), rights, host.resources, memory_budget_bytes);
     let router = Router {
         metadata: metadata.clone(),
         local: list.start(kind, host),

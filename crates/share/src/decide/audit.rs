@@ -12,7 +12,7 @@ impl Builder<'_> {
         let Some(partition) = self.partition(id) else {
             return;
         };
-        let is_full = partition.list.entries().len() >= self.context.at.max_entries;
+        let is_full = partition.list.entries().len() >= self.context.at.ahead.max_entries();
         // Without compaction, the log start shows all that is missing.
         let chosen = partition
             .is_compacted

@@ -25,6 +25,8 @@ const REFUSED_RETRY: Duration = Duration::from_mins(1);
 const DEFERRED_RETRY: Duration = Duration::from_millis(250);
 /// Number of refused records at which a partition's copying pauses altogether.
 const MAX_REFUSED: usize = 2000;
+/// Number of dead entries of a partition that keep their own times.
+const DISTINCT_DEATHS: usize = 4;
 
 impl<'a> Builder<'a> {
     /// Marks records dead that have used up their deliveries or their time.
@@ -42,9 +44,29 @@ impl<'a> Builder<'a> {
             // An entry can be both expired and spent, and must count once.
             for (span, mut state) in self.list(id).within(due) {
                 self.mark_dead(span, &mut state, cause);
-                self.list(id).set(span, Some(state));
+                self.set_dead(id, span, state);
             }
         }
+    }
+
+    /// Among many dead entries, records that no worker saw join the run before them, which then has
+    /// their time of death. Otherwise a backlog that expires would fill the list.
+    fn set_dead(&mut self, id: TopicIdPartition, mut span: Span, mut state: State) {
+        let list = &self.context.queue.partitions[&id].list;
+        if state.deliveries == 0 && list.index().dead.len() >= DISTINCT_DEATHS {
+            state.expires_at_ms = None;
+            if let Some((last, before)) = list.entries().range(..span.first).next_back()
+                && last.next() == span.first
+                && before.state
+                    == (State {
+                        visible: before.state.visible,
+                        ..state.clone()
+                    })
+            {
+                span.first = before.first;
+            }
+        }
+        self.list(id).set(span, Some(state));
     }
 
     pub(super) fn mark_dead(&mut self, span: Span, state: &mut State, cause: DeadCause) {
@@ -73,7 +95,7 @@ impl<'a> Builder<'a> {
         for (whole, state) in beyond.take(STEP_ENTRIES) {
             let (span, mut state) = (whole.take(left), state.clone());
             self.mark_dead(span, &mut state, DeadCause::Overflow);
-            self.list(id).set(span, Some(state));
+            self.set_dead(id, span, state);
             left -= span.count();
             if left == 0 {
                 break;

@@ -48,7 +48,7 @@ impl Builder<'_> {
         let may_make_room =
             index.counts.dead > 0 && (index.counts.available == 0 || kept_length(settings).is_some());
         let is_dying = partition.expired(at.now.wall_ms).next().is_some() || !index.spent.is_empty();
-        let scans_on = may_make_room || partition.wants_records(settings, at.limits, at.max_entries);
+        let scans_on = may_make_room || at.ahead.wants_records(partition, settings);
         (is_scanned || !scans_on) && !is_dying && !partition.has_void_entries()
     }
 

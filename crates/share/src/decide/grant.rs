@@ -161,7 +161,7 @@ impl Builder<'_> {
             self.partition(*id).is_none_or(|partition| {
                 partition.bounds.is_some_and(|bounds| bounds.end >= *end)
                     || !partition.is_usable()
-                    || !partition.wants_records(settings, at.limits, at.max_entries)
+                    || !at.ahead.wants_records(partition, settings)
             })
         })
     }

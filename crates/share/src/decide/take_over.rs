@@ -1,5 +1,6 @@
 //! Starts scans, and takes over what they found.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -58,14 +59,17 @@ impl Builder<'_> {
             && matches!(start, ScanStart::Offset(..))
             && partition.is_caught_up
             && !self.context.queue.is_awaited(id, partition);
-        let room = at.max_entries.saturating_sub(partition.list.entries().len());
+        let runs = at.ahead.step(partition, settings);
+        // A list that has enough only asks a new leader for its log.
+        let has_enough = !at.ahead.wants_records(partition, settings);
         let scan = Scan {
             partition: id,
             leader,
             leader_epoch,
             metadata_index: at.metadata_index,
             start,
-            max_records: wanted.min(room as u64).max(1) as u32,
+            max_records: if has_enough { 1 } else { wanted.max(1) as u32 },
+            max_runs: runs.max(1) as u32,
             delay: settings.delay,
             time_to_live: settings.time_to_live,
             filter: Arc::clone(filter),
@@ -165,6 +169,12 @@ impl Builder<'_> {
             Some(_) => {}
             None => self.set_filter(id, Offset::MAX, Offset::ZERO),
         }
+        // Other scans may have used up the queue's share meanwhile.
+        let (mut found, room) = (Cow::Borrowed(found), at.ahead.room(partition));
+        if found.runs.len() > room {
+            found.to_mut().keep_runs(room);
+        }
+        let found = &*found;
         self.note_partition(id, PartitionNote::CaughtUp(found.next >= found.high_watermark));
         let old = partition.bounds.unwrap_or(Bounds {
             start: found.from,
@@ -195,7 +205,7 @@ impl Builder<'_> {
             self.set_bounds(id, bounds);
         }
         self.count_scanned(id, partition, found);
-        if partition.is_caught_up {
+        if partition.is_caught_up || partition.promised.is_some_and(|(end, _)| end == found.from) {
             self.promise(id, found);
         }
         for run in &found.runs {

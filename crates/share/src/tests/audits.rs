@@ -64,6 +64,9 @@ fn find_nothing(rig: &mut Rig, offsets: std::ops::Range<u64>) -> Vec<Offset> {
 fn key_goes_on_once_its_delayed_record_is_compacted_or_trimmed() {
     for (read, lost) in [(0..501, 1), (500..501, 500)] {
         let mut rig = with_delayed(500, Limits::default());
+        // The first audit began before the scans had reached the key.
+        find_nothing(&mut rig, 0..0);
+        rig.pass(Duration::from_secs(3));
         assert_eq!(find_nothing(&mut rig, 0..499), [Offset(499)]);
         assert_eq!(
             rig.receive(1, 9).records(),

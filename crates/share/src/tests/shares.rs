@@ -1,12 +1,14 @@
 //! The queues' shares of a coordinator.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use tidelog_cluster::queue::QueueSettings;
 use tidelog_types::QueueId;
 
 use super::rig::{Rig, metadata, place};
 use crate::command::Outcome;
+use crate::scan::EXPIRES_AT_HEADER;
 use crate::{Limits, Shares};
 
 fn id(number: u8) -> QueueId {
@@ -14,7 +16,7 @@ fn id(number: u8) -> QueueId {
 }
 
 /// Gives a queue `entries`, and then hundreds more while it has room. Returns what it has then.
-fn fill(shares: &mut Shares, number: u8, creator: &str, mut entries: usize) -> usize {
+fn fill(shares: &Shares, number: u8, creator: &str, mut entries: usize) -> usize {
     let mut queue = Arc::clone(&metadata(1, Some(QueueSettings::default())).queues[&place().queue]);
     Arc::make_mut(&mut queue).extras.creator = creator.parse().ok();
     loop {
@@ -29,9 +31,10 @@ fn fill(shares: &mut Shares, number: u8, creator: &str, mut entries: usize) -> u
 #[test]
 fn largest_queue_leaves_room_even_above_its_share() {
     for (stored, held) in [(0, 501_800), (2_000_000, 2_000_000)] {
-        let mut shares = Shares::new(Limits::default().coordinator_entries);
-        assert_eq!(fill(&mut shares, 1, "", stored), held);
-        assert_eq!(fill(&mut shares, 2, "", 0), 100_400);
+        let shares = Shares::default();
+        shares.join(Limits::default().coordinator_entries);
+        assert_eq!(fill(&shares, 1, "", stored), held);
+        assert_eq!(fill(&shares, 2, "", 0), 100_400);
         assert_eq!(
             shares.largest(id(2)).unwrap(),
             format!("queue \"payment\" holds {held}")
@@ -43,11 +46,12 @@ fn largest_queue_leaves_room_even_above_its_share() {
 
 #[test]
 fn user_with_many_queues_leaves_room_to_others() {
-    let mut shares = Shares::new(Limits::default().coordinator_entries);
+    let shares = Shares::default();
+    shares.join(Limits::default().coordinator_entries);
     for number in 1..=200 {
-        fill(&mut shares, number, "ada", 10_000);
+        fill(&shares, number, "ada", 10_000);
     }
-    assert_eq!(fill(&mut shares, 201, "bob", 0), 100_400);
+    assert_eq!(fill(&shares, 201, "bob", 0), 100_400);
     assert!(shares.largest(id(201)).unwrap().contains("user ada"));
 }
 
@@ -67,4 +71,62 @@ fn queue_above_its_share_loads_whole_and_drains() {
         assert!(rig.ack(got, offset, Outcome::Accept));
     }
     assert_eq!(rig.receive(1, 1).records(), [(9, 1)]);
+}
+
+#[test]
+fn coordinators_of_a_broker_lend_each_other_their_room() {
+    let shares = Shares::default();
+    shares.join(10_000);
+    shares.join(10_000);
+    assert_eq!(fill(&shares, 1, "ada", 0), 9800);
+    shares.leave(10_000, [id(1)].iter());
+    assert_eq!(fill(&shares, 2, "ada", 0), 4900);
+}
+
+fn entries(rig: &Rig) -> usize {
+    rig.executor.machine().list(place()).unwrap().1.len()
+}
+
+/// Returns a queue with 500 records that expire a second apart.
+fn expiring(settings: QueueSettings, limits: Limits) -> Rig {
+    let mut rig = Rig::with_limits(settings, limits, 0);
+    for offset in 0..500 {
+        let at_ms = rig.now.wall_ms + 1000 * (offset + 1);
+        rig.headers
+            .insert(offset as u64, (EXPIRES_AT_HEADER, at_ms.to_string()));
+    }
+    rig.publish(500);
+    rig
+}
+
+#[test]
+fn backlog_with_a_ttl_stays_small_while_each_record_expires_in_time() {
+    let time_to_live = Some(Duration::from_hours(24));
+    let mut rig = expiring(
+        QueueSettings {
+            time_to_live,
+            ..QueueSettings::default()
+        },
+        Limits::default(),
+    );
+    rig.pass(Duration::from_millis(500));
+    for dead in 0..400 {
+        assert!(entries(&rig) < 60 && rig.counts()[3] == dead, "after {dead} s");
+        rig.pass(Duration::from_secs(1));
+    }
+    assert_eq!(rig.receive(1, 1).records(), [(400, 1)]);
+}
+
+#[test]
+fn queue_at_its_share_looks_less_far_and_delivers_all() {
+    let limits = Limits {
+        coordinator_entries: 100,
+        ..Limits::default()
+    };
+    let mut rig = expiring(QueueSettings::default(), limits);
+    for offset in 0..500 {
+        let got = rig.receive(1, 1);
+        assert!(got.records() == [(offset, 1)] && rig.ack(&got, offset, Outcome::Accept));
+        assert!(entries(&rig) <= 100);
+    }
 }

@@ -122,6 +122,7 @@ fn calls_round_trip() {
     ];
     let scans = starts.map(|start| {
         Call::Scan(Scan {
+            max_runs: 7,
             partition: partition(),
             leader: BrokerId::new(2).unwrap(),
             leader_epoch: LeaderEpoch(3),

@@ -62,7 +62,9 @@ impl Accounts {
                 Command::TakeOver {
                     result: Ok(found), ..
                 } => {
-                    taken += found.runs.iter().map(|run| run.span.count()).sum::<u64>();
+                    // The runs beyond the new end are left to the next scan (W19).
+                    let runs = found.runs.iter().filter(|run| run.span.first < new.end);
+                    taken += runs.map(|run| run.span.count()).sum::<u64>();
                     (old.map_or(found.from, |old| old.end), new.start)
                 }
                 _ => (old.unwrap_or(new).end, new.end),

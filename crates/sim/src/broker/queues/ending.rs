@@ -42,6 +42,7 @@ impl Process {
             metadata_index: self.applied.image.index,
             start: ScanStart::Latest,
             max_records: 1,
+            max_runs: 1,
             delay: Duration::ZERO,
             time_to_live: None,
             filter: std::sync::Arc::default(),
