@@ -1,27 +1,75 @@
 //! The job that takes a partition's dead records to the queue's dead-letter topic or exchange.
 
 use std::collections::BTreeSet;
-use std::sync::Weak;
+use std::sync::{Arc, Weak};
 
 use tidelog_cluster::image::{ClusterImage, TopicImage};
 use tidelog_cluster::queue::QueueImage;
+use tidelog_fair::{Lease, Limit, Party, Pool, Resources};
 use tidelog_share::command::{CopyResult, DeadLetter, DeadLetters};
 use tidelog_share::{Command, DropReason, Span, dispatch};
+use tidelog_types::limits::MAX_MAX_MESSAGE_BYTES;
 use tidelog_types::{ErrorCode, Offset, PartitionIndex, Refusal, TopicIdPartition};
 
-use super::calls::{Content, QueueRecord, Read};
+use super::calls::{Content, QueueRecord, Read, ReadResult};
 use super::dead_letters::{CopyRights, check_filter, copy_of, letter_queue, publish_all};
 use super::leaders::PartitionLeaders;
 
 /// Size of the records that a job copies at once, in bytes.
 const STEP_BYTES: usize = 1024 * 1024;
+/// The memory that a step takes until it knows its records' size, in bytes.
+const FIRST_BYTES: usize = 4 * STEP_BYTES;
+/// A record is in memory as itself, and in the batch of its copy.
+const COPIES: usize = 2;
+/// The memory of a running job beside its records, in bytes.
+const JOB_BYTES: usize = 128 * 1024;
+/// The least memory for all jobs, in bytes. One user's share holds the largest record.
+const MIN_MEMORY_BYTES: usize = 64 * 1024 * 1024;
+/// Number of jobs beyond which each takes only [`FEW_LETTERS`], because it will have to wait.
+const MANY_JOBS: usize = 512;
+const FEW_LETTERS: usize = 25;
 
 type Originals<'a> = Vec<(QueueRecord, &'a DeadLetter)>;
 
-/// Copies dead records, and returns the command that reports the result.
-pub(super) async fn copy(leaders: &PartitionLeaders, rights: &dyn CopyRights, job: DeadLetters) -> Command {
+/// All that the jobs of one broker share.
+pub(super) struct Copier {
+    leaders: PartitionLeaders,
+    rights: Arc<dyn CopyRights>,
+    memory: Pool,
+}
+
+impl Copier {
+    pub(super) fn new(
+        leaders: PartitionLeaders,
+        rights: Arc<dyn CopyRights>,
+        resources: &Resources,
+        memory_budget_bytes: usize,
+    ) -> Arc<Self> {
+        let memory = resources.pool(Limit {
+            name: "dead_letter_bytes",
+            unit: "bytes for dead letters on their way",
+            capacity: MIN_MEMORY_BYTES.max(memory_budget_bytes / 8),
+        });
+        Arc::new(Self {
+            leaders,
+            rights,
+            memory,
+        })
+    }
+
+    /// Returns a job, whose result is the command that reports it.
+    pub(super) fn job(self: Arc<Self>, mut job: DeadLetters) -> impl Future<Output = Command> {
+        if Arc::strong_count(&self) > MANY_JOBS {
+            job.letters.truncate(FEW_LETTERS);
+            job.letters.shrink_to_fit();
+        }
+        async move { copy(&self, job).await }
+    }
+}
+
+async fn copy(copier: &Copier, job: DeadLetters) -> Command {
     let mut progress = Progress::default();
-    if let Err(error) = progress.copy_all(leaders, rights, &job).await {
+    if let Err(error) = progress.copy_all(copier, &job).await {
         let tried: BTreeSet<_> = progress.copies.iter().map(|(offset, _)| *offset).collect();
         let rest = job.letters.iter().map(|letter| letter.offset);
         progress.fail(rest.filter(|offset| !tried.contains(offset)), error);
@@ -50,76 +98,97 @@ impl Progress {
         self.error = Some(error);
     }
 
-    async fn copy_all(
-        &mut self,
-        leaders: &PartitionLeaders,
-        rights: &dyn CopyRights,
-        job: &DeadLetters,
-    ) -> Result<(), Refusal> {
-        let metadata = &leaders.brokers.metadata;
-        let owner = metadata
+    async fn copy_all(&mut self, copier: &Copier, job: &DeadLetters) -> Result<(), Refusal> {
+        let queue = copier
+            .leaders
+            .brokers
+            .metadata
             .image()
             .queues
             .get(&job.place.queue)
-            .and_then(|queue| queue.extras.owner.clone());
-        let quota_bytes = match &owner {
-            Some(owner) => rights.admit(&owner.user).await?,
+            .cloned();
+        let owner = queue.as_ref().and_then(|queue| queue.extras.owner.as_ref());
+        let quota_bytes = match owner {
+            Some(owner) => copier.rights.admit(&owner.user).await?,
             None => None,
         };
-        let step_bytes = quota_bytes.unwrap_or(STEP_BYTES).min(STEP_BYTES);
-        let image = metadata.image();
+        let party = owner.map_or(Party::Brokers, |owner| Party::User(owner.user.clone()));
+        let mut lease = copier.memory.take(&party, FIRST_BYTES).await;
+        // Boxed, so that a job which only waits stays small.
+        while !Box::pin(self.step(copier, job, (lease, quota_bytes))).await? {
+            lease = copier
+                .memory
+                .take(&party, COPIES * MAX_MAX_MESSAGE_BYTES as usize)
+                .await;
+        }
+        Ok(())
+    }
+
+    /// Copies the first records, and leaves the others to the next job. Returns false if the first
+    /// one needs a larger lease.
+    async fn step(
+        &mut self,
+        copier: &Copier,
+        job: &DeadLetters,
+        (mut lease, quota_bytes): (Lease, Option<usize>),
+    ) -> Result<bool, Refusal> {
+        let (leaders, rights) = (&copier.leaders, &copier.rights);
+        let image = leaders.brokers.metadata.image();
         let from = job.place.partition;
         let Some((queue, topic)) = image.queues.get(&job.place.queue).zip(image.topic(from.topic_id)) else {
             let text = "the queue or its topic has been deleted";
             return Err(Refusal::new(ErrorCode::UnknownTopicOrPartition, text));
         };
-        let (target, mut letters) = (target_of(&image, queue, job)?, &job.letters[..]);
-        while !letters.is_empty() {
-            rights.check(queue, &topic.name)?;
-            let spans = letters.iter().map(|letter| Span::of(letter.offset));
-            let mut read = Read::new(from, spans.collect(), step_bytes);
-            read.scan_epoch = job.scan_epoch;
-            if target.is_some() && !queue.settings.copies_content {
-                // Even a copy without content continues its original's trail.
-                read.content = Content::Preview;
-            }
-            let originals = self.read(leaders, read, &mut letters).await?;
-            if let Some(target) = target {
-                let copies = self.copies_of(&image, (queue, topic), from.partition, originals);
-                let index = PartitionIndex(from.partition.0 % target.partitions.len() as u32);
-                self.write(leaders, (target, index), &copies).await?;
-                if let (Some(owner), Some(_)) = (&owner, quota_bytes) {
-                    rights.charge(&owner.user, copies.iter().map(QueueRecord::content_bytes).sum());
-                }
-            } else {
-                self.forward(leaders, (queue, from), originals).await?;
-            }
-            if quota_bytes.is_some() {
-                // The next job takes the rest, so that these copies are noted before the next wait.
-                break;
-            }
+        let target = target_of(&image, queue, job)?;
+        rights.check(queue, &topic.name)?;
+        let spans = job.letters.iter().map(|letter| Span::of(letter.offset));
+        let mut read = Read::new(
+            from,
+            spans.collect(),
+            quota_bytes.unwrap_or(STEP_BYTES).min(STEP_BYTES),
+        );
+        let takes_any = lease.amount() > FIRST_BYTES;
+        (read.scan_epoch, read.at_least_one) = (job.scan_epoch, takes_any);
+        if target.is_some() && !queue.settings.copies_content {
+            // Even a copy without content continues its original's trail.
+            read.content = Content::Preview;
         }
-        Ok(())
+        let found = leaders.read(read).await?;
+        if found.records.is_empty() && found.coverage.is_full && !takes_any {
+            return Ok(false);
+        }
+        lease
+            .shrink_to(COPIES * found.records.iter().map(QueueRecord::size_bytes).sum::<usize>() + JOB_BYTES);
+        let originals = self.originals(found, &job.letters)?;
+        let Some(target) = target else {
+            return self
+                .forward(leaders, (queue, from), originals)
+                .await
+                .map(|()| true);
+        };
+        let copies = self.copies_of(&image, (queue, topic), from.partition, originals);
+        let index = PartitionIndex(from.partition.0 % target.partitions.len() as u32);
+        self.write(leaders, (target, index), &copies).await?;
+        if let (Some(owner), Some(_)) = (&queue.extras.owner, quota_bytes) {
+            rights.charge(&owner.user, copies.iter().map(QueueRecord::content_bytes).sum());
+        }
+        Ok(true)
     }
 
-    /// Reads the first of `letters`, and leaves the others there.
-    async fn read<'a>(
+    /// Pairs the first of `letters` with their records.
+    fn originals<'a>(
         &mut self,
-        leaders: &PartitionLeaders,
-        read: Read,
-        letters: &mut &'a [DeadLetter],
+        found: ReadResult,
+        letters: &'a [DeadLetter],
     ) -> Result<Originals<'a>, Refusal> {
-        let found = leaders.read(read).await?;
-        let all: &'a [DeadLetter] = letters;
-        let covered = all
+        let covered = letters
             .iter()
             .take_while(|one| found.coverage.proves_missing(one.offset));
-        let (now, later) = all.split_at(covered.count());
+        let now = &letters[..covered.count()];
         if now.is_empty() {
             let text = "the partition's leader cannot read the dead records yet";
             return Err(Refusal::new(ErrorCode::OffsetNotAvailable, text).with_advice("retrying"));
         }
-        *letters = later;
         let (mut records, mut originals) = (found.records.into_iter().peekable(), Vec::new());
         for letter in now {
             match records.next_if(|record| record.offset == letter.offset) {

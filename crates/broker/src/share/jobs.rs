@@ -8,8 +8,7 @@ use tidelog_types::{QueueId, Refusal};
 use tokio::sync::mpsc;
 use tokio::task::{AbortHandle, JoinSet};
 
-use super::copy_job;
-use super::dead_letters::CopyRights;
+use super::copy_job::Copier;
 use super::leaders::PartitionLeaders;
 use crate::coordinator::{Replies, ReplySender};
 
@@ -23,7 +22,7 @@ pub(super) struct QueueRequest(
 /// The waiting callers and running jobs of one coordinator. Dropping it cancels the jobs.
 pub(super) struct Jobs {
     leaders: PartitionLeaders,
-    rights: Arc<dyn CopyRights>,
+    copier: Arc<Copier>,
     results: mpsc::Sender<Command>,
     waiters: HashMap<RequestId, ReplySender<Reply>>,
     next_id: u64,
@@ -35,12 +34,12 @@ pub(super) struct Jobs {
 impl Jobs {
     pub(super) fn new(
         leaders: PartitionLeaders,
-        rights: Arc<dyn CopyRights>,
+        copier: Arc<Copier>,
         results: mpsc::Sender<Command>,
     ) -> Self {
         Self {
             leaders,
-            rights,
+            copier,
             results,
             waiters: HashMap::new(),
             next_id: 0,
@@ -85,8 +84,7 @@ impl Replies<Coordinator> for Jobs {
             }
             Effect::Forget(place) => drop(self.scans.remove(&place).inspect(AbortHandle::abort)),
             Effect::CopyDeadLetters(letters) => {
-                let (leaders, rights) = (self.leaders.clone(), Arc::clone(&self.rights));
-                self.spawn(async move { copy_job::copy(&leaders, &*rights, letters).await });
+                self.spawn(Arc::clone(&self.copier).job(letters));
             }
             Effect::Audit { place, job, offsets } => {
                 let leaders = self.leaders.clone();

@@ -12,6 +12,7 @@ use tidelog_types::{LeaderEpoch, PartitionIndex, TopicName};
 use tokio::sync::mpsc;
 
 use super::codec;
+use super::copy_job::Copier;
 use super::dead_letters::CopyRights;
 use super::jobs::Jobs;
 use super::leaders::PartitionLeaders;
@@ -20,7 +21,7 @@ use crate::coordinator::Kind;
 /// Queue coordinators on `__share_group_state`.
 pub(super) struct QueueKind {
     pub(super) leaders: PartitionLeaders,
-    rights: Arc<dyn CopyRights>,
+    copier: Arc<Copier>,
     shares: Shares,
     limits: Limits,
 }
@@ -56,8 +57,8 @@ impl QueueKind {
         });
         let runs = memory_budget_bytes.max(MIN_RUNS_BYTES) / RUN_BYTES;
         Self {
+            copier: Copier::new(leaders.clone(), rights, resources, memory_budget_bytes),
             leaders,
-            rights,
             shares,
             limits: Limits {
                 coordinator_entries: runs / SHARE_GROUP_STATE_PARTITIONS as usize,
@@ -88,7 +89,7 @@ impl Kind for QueueKind {
     }
 
     fn replies(&self, results: mpsc::Sender<Command>) -> Jobs {
-        Jobs::new(self.leaders.clone(), Arc::clone(&self.rights), results)
+        Jobs::new(self.leaders.clone(), Arc::clone(&self.copier), results)
     }
 
     fn follow(coordinator: &mut Coordinator, image: Arc<ClusterImage>) {
