@@ -55,7 +55,9 @@ fn matching(
         _ => false,
     };
     let quotas = security.quotas().filter(|(user, _)| is_selected(*user));
-    Ok(quotas.map(|(user, quota)| entry(user, quota)).collect())
+    // Kafka has no quota of stored bytes.
+    let entries = quotas.map(|(user, quota)| entry(user, quota));
+    Ok(entries.filter(|entry| !entry.values.is_empty()).collect())
 }
 
 /// Refuses the filters that Kafka refuses, with its error codes.

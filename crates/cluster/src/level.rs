@@ -259,6 +259,9 @@ fn required_level(command: &Command) -> Option<(FeatureLevel, String)> {
         Command::ElectLeadersOf(_) => {
             return Some((FOURTH, "leader election for selected partitions".to_owned()));
         }
+        Command::AlterSecurity(alter) if alter.edits.iter().any(Edit::names_storage) => {
+            return Some((SIXTH, "a quota of stored bytes".to_owned()));
+        }
         Command::AlterSecurity(alter) if alter.edits.iter().any(Edit::names_sign_on) => {
             return Some((FIFTH, SIGN_ON.to_owned()));
         }

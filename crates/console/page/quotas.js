@@ -1,4 +1,4 @@
-// How fast may each user produce and fetch?
+// How fast may each user produce and fetch, and how much may it store?
 
 /** @import { Fields, Page } from './states.js' */
 
@@ -12,6 +12,7 @@ import { EVERY_USER, frame } from './users.js';
 /**
  * @typedef {{
  *   user: string, produce_bytes_per_second: number | null, fetch_bytes_per_second: number | null,
+ *   stored_bytes: number | null,
  * }} Quota
  */
 
@@ -27,13 +28,14 @@ const title = (user) => (user === EVERY_USER ? 'the default quota' : `the quota 
  */
 export const changeQuota = (page, user, quota) => {
   /** @type {(fields: Fields) => Promise<void>} */
-  const save = async ({ who, produce, fetch }) => {
+  const save = async ({ who, produce, fetch, stored }) => {
     const name = user ?? who.value.trim();
     // The dialog for a new quota does not show the rates that a user has, so it removes none.
     const empty = user ? null : undefined;
     const body = {
       produce_bytes_per_second: produce.value.trim() || empty,
       fetch_bytes_per_second: fetch.value.trim() || empty,
+      stored_bytes: stored.value.trim() || empty,
     };
     const receipt = await call('PATCH', ['quotas', name], { body });
     page.say(
@@ -59,12 +61,13 @@ export const changeQuota = (page, user, quota) => {
     !user && field('User, or * for the default', { name: 'who', required: true }),
     field('Produce, or empty', { name: 'produce', value: typed(quota?.produce_bytes_per_second) }),
     field('Fetch, or empty', { name: 'fetch', value: typed(quota?.fetch_bytes_per_second) }),
+    field('Stored in its own topics, or empty', { name: 'stored', value: typed(quota?.stored_bytes) }),
   );
 };
 
 /** @type {(page: Page, quotas: Quota[]) => Node} */
 const quotaTable = (page, all) => {
-  const columns = [['User'], ['Produce', 'n'], ['Fetch', 'n']];
+  const columns = [['User'], ['Produce', 'n'], ['Fetch', 'n'], ['Stored', 'n wide']];
   if (page.may('alter-configs', 'cluster')) columns.push(['Action', 'n']);
   /** @type {(quota: Quota) => unknown[]} */
   const row = (one) => [
@@ -72,6 +75,9 @@ const quotaTable = (page, all) => {
     ...[one.produce_bytes_per_second, one.fetch_bytes_per_second].map((rate) =>
       rate ? rateText(rate) : quiet(one.user === EVERY_USER ? 'no limit' : 'default'),
     ),
+    one.stored_bytes
+      ? exactSize(one.stored_bytes).shown
+      : quiet(one.user === EVERY_USER ? 'no limit' : 'default'),
     button('Change', () => changeQuota(page, one.user, one), {
       class: 'link',
       'aria-label': `Change ${title(one.user)}`,

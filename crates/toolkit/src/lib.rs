@@ -22,6 +22,7 @@ pub mod moment;
 pub mod moves;
 pub mod position;
 pub mod queue;
+pub mod quotas;
 pub mod record_input;
 pub mod record_output;
 pub mod reset;

@@ -97,6 +97,7 @@ fn rates(quota: &v1::UserQuota) -> Result<impl Iterator<Item = ChangeRequest>, R
     let rates = [
         (Rate::Produce, quota.produce_bytes_per_second),
         (Rate::Fetch, quota.fetch_bytes_per_second),
+        (Rate::Storage, quota.stored_bytes),
     ];
     Ok(rates.into_iter().filter_map(move |(rate, bytes)| {
         let limit = Some(bytes?).filter(|bytes| *bytes != 0);

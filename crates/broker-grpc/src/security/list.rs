@@ -76,6 +76,7 @@ pub(super) fn page(
                     user: user_to(user),
                     produce_bytes_per_second: quota.produce_bytes_per_second,
                     fetch_bytes_per_second: quota.fetch_bytes_per_second,
+                    stored_bytes: quota.stored_bytes,
                 };
                 (user_to(user).into(), quota)
             });

@@ -84,7 +84,7 @@ pub(crate) enum Command {
     /// Allow and deny operations, and list refused requests
     #[command(subcommand)]
     Acl(security::acl::Command),
-    /// Limit the byte rates of users
+    /// Limit the byte rates and the stored bytes of users
     #[command(subcommand)]
     Quota(security::quota::Command),
     /// Inspect a data directory without connecting to a broker

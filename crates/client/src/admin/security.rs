@@ -13,6 +13,9 @@ use crate::error::{Error, Result};
 use crate::wire::malformed;
 use crate::wire::security::{self as wire, AccessKeyEntry, AlterResponse, Change, ListEntry};
 
+/// The first feature level with quotas of stored bytes.
+const STORAGE_LEVEL: u32 = 6;
+
 /// Users, tokens, rules and quotas. A change needs the right `alter` on the cluster, and a list
 /// needs `describe`. For quotas, the rights are `alter-configs` and `describe-configs`.
 impl Admin {
@@ -155,6 +158,24 @@ impl Admin {
             |(rate, bytes): &(QuotaRate, Option<u64>)| Change::set_rate(user, *rate, bytes.unwrap_or(0));
         let changes: Vec<_> = rates.iter().map(change).collect();
         Ok(self.alter_security(&changes).await?.receipt)
+    }
+
+    /// Limits the bytes that the topics which a user has created take at each broker. At the limit,
+    /// the broker refuses that user's writes. `*` means the default, and `None` removes the limit.
+    pub async fn set_storage_quota(&self, user: &str, bytes: Option<u64>) -> Result<SecurityReceipt> {
+        if bytes == Some(0) {
+            return Err(Error::invalid(
+                "a quota of 0 stored bytes is not allowed: use at least 1",
+            ));
+        }
+        // An older broker would ignore the field.
+        if self.describe_cluster().await?.feature_level < STORAGE_LEVEL {
+            return Err(Error::invalid(format!(
+                "a quota of stored bytes needs feature level {STORAGE_LEVEL}: finish the cluster's upgrade"
+            )));
+        }
+        let change = Change::set_storage(user, bytes.unwrap_or(0));
+        Ok(self.alter_security(&[change]).await?.receipt)
     }
 
     /// Lists the quotas, the default first and then by user.

@@ -116,7 +116,7 @@ pub struct TokenListing {
     pub note: String,
 }
 
-/// A user's byte rates at each broker.
+/// A user's limits at each broker.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct QuotaListing {
@@ -126,6 +126,8 @@ pub struct QuotaListing {
     pub produce_bytes_per_second: Option<u64>,
     /// The limit for fetching, if one is set.
     pub fetch_bytes_per_second: Option<u64>,
+    /// The limit for the size of the user's topics, if one is set.
+    pub stored_bytes: Option<u64>,
 }
 
 /// One of a quota's two rates.

@@ -61,6 +61,16 @@ impl Change {
             user: user.to_owned(),
             produce_bytes_per_second: (rate == QuotaRate::Produce).then_some(bytes_per_second),
             fetch_bytes_per_second: (rate == QuotaRate::Fetch).then_some(bytes_per_second),
+            stored_bytes: None,
+        }))
+    }
+
+    /// A size of 0 removes the limit.
+    pub(crate) fn set_storage(user: &str, bytes: u64) -> Self {
+        Self(Kind::SetQuota(v1::UserQuota {
+            user: user.to_owned(),
+            stored_bytes: Some(bytes),
+            ..v1::UserQuota::default()
         }))
     }
 
@@ -207,6 +217,7 @@ impl ListEntry for QuotaListing {
             user: quota.user,
             produce_bytes_per_second: quota.produce_bytes_per_second,
             fetch_bytes_per_second: quota.fetch_bytes_per_second,
+            stored_bytes: quota.stored_bytes,
         });
         Ok(quotas.collect())
     }

@@ -46,6 +46,10 @@ impl Edit {
         rule.host.is_some_and(|host| host.prefix_length().is_some())
     }
 
+    pub(crate) const fn names_storage(&self) -> bool {
+        matches!(self, Self::SetRate(_, Rate::Storage, _))
+    }
+
     /// True if the edit adds or revokes an access key.
     pub(crate) const fn names_access_key(&self) -> bool {
         matches!(self, Self::AddAccessKey(..) | Self::RevokeAccessKey(_))
@@ -173,7 +177,8 @@ impl fmt::Display for Edit {
                     Some(user) => write!(f, "{verb} the {rate} quota of user {user}")?,
                     None => write!(f, "{verb} the default {rate} quota")?,
                 }
-                bytes.map_or(Ok(()), |bytes| write!(f, " to {bytes} bytes per second"))
+                let unit = if *rate == Rate::Storage { "" } else { " per second" };
+                bytes.map_or(Ok(()), |bytes| write!(f, " to {bytes} bytes{unit}"))
             }
             Self::RevokeCertificate(digest, _) => write!(f, "revoke certificate {digest}"),
         }

@@ -8,18 +8,22 @@ use tidelog_types::{AccessKeyId, UserName};
 use super::credentials::{AccessKey, Digest, Token, User};
 use super::rule::Rule;
 
-/// A user's byte rates at each broker. `None` means no limit.
+/// A user's limits at each broker. `None` means no limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Quota {
     pub produce_bytes_per_second: Option<u64>,
     pub fetch_bytes_per_second: Option<u64>,
+    /// The size of the replicas of the topics that the user has created.
+    pub stored_bytes: Option<u64>,
 }
 
-/// One of the two rates of a [`Quota`].
+/// One limit of a [`Quota`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Rate {
     Produce,
     Fetch,
+    /// Its amount is in bytes, and not per second.
+    Storage,
 }
 
 impl Quota {
@@ -28,6 +32,7 @@ impl Quota {
         match rate {
             Rate::Produce => self.produce_bytes_per_second,
             Rate::Fetch => self.fetch_bytes_per_second,
+            Rate::Storage => self.stored_bytes,
         }
     }
 
@@ -37,6 +42,7 @@ impl Quota {
         match rate {
             Rate::Produce => self.produce_bytes_per_second = bytes_per_second,
             Rate::Fetch => self.fetch_bytes_per_second = bytes_per_second,
+            Rate::Storage => self.stored_bytes = bytes_per_second,
         }
         self
     }
@@ -47,6 +53,7 @@ impl fmt::Display for Rate {
         f.write_str(match self {
             Self::Produce => "produce",
             Self::Fetch => "fetch",
+            Self::Storage => "storage",
         })
     }
 }

@@ -63,6 +63,7 @@ impl SecurityImage {
         Quota {
             produce_bytes_per_second: own.produce_bytes_per_second.or(default.produce_bytes_per_second),
             fetch_bytes_per_second: own.fetch_bytes_per_second.or(default.fetch_bytes_per_second),
+            stored_bytes: own.stored_bytes.or(default.stored_bytes),
         }
     }
 

@@ -4,6 +4,7 @@ use axum::Json;
 use serde::{Deserialize, Deserializer};
 use serde_json::{Value, json};
 use tidelog_client::{QuotaListing, QuotaRate};
+use tidelog_toolkit::quotas;
 
 use super::Answer;
 use super::input::{Object, PathParts, Query, byte_rate};
@@ -31,6 +32,7 @@ fn shown(quota: &QuotaListing) -> Value {
         "user": quota.user,
         "produce_bytes_per_second": quota.produce_bytes_per_second,
         "fetch_bytes_per_second": quota.fetch_bytes_per_second,
+        "stored_bytes": quota.stored_bytes,
     })
 }
 
@@ -42,6 +44,8 @@ pub(super) struct Alteration {
     produce_bytes_per_second: Option<Value>,
     #[serde(default, deserialize_with = "present")]
     fetch_bytes_per_second: Option<Value>,
+    #[serde(default, deserialize_with = "present")]
+    stored_bytes: Option<Value>,
 }
 
 /// Keeps null apart from an absent field.
@@ -71,14 +75,19 @@ pub(super) async fn alter(
             rates.push((rate, byte_rate(field, &value)?));
         }
     }
-    if rates.is_empty() {
+    let stored = alteration
+        .stored_bytes
+        .map(|value| byte_rate("stored_bytes", &value))
+        .transpose()?;
+    if rates.is_empty() && stored.is_none() {
         return Err(ApiError::invalid(
-            "the request changes nothing; specify `produce_bytes_per_second` or `fetch_bytes_per_second`",
+            "the request changes nothing; specify `produce_bytes_per_second`, `fetch_bytes_per_second` or \
+             `stored_bytes`",
         ));
     }
     let name = user.clone();
     let receipt = session
-        .change(async move |admin| admin.set_quota(&name, &rates).await)
+        .change(async move |admin| quotas::alter(&admin, &name, &rates, stored.as_ref()).await)
         .await?;
     Ok(Json(json!({
         "user": user,

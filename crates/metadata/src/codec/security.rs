@@ -59,6 +59,7 @@ fn edit_to(edit: &Edit) -> pb::SecurityEdit {
             match rate {
                 Rate::Produce => EditKind::SetProduceRate(edit),
                 Rate::Fetch => EditKind::SetFetchRate(edit),
+                Rate::Storage => EditKind::SetStoredBytes(edit),
             }
         }
         Edit::RevokeCertificate(digest, end_ms) => {
@@ -92,6 +93,7 @@ fn edit_from(edit: pb::SecurityEdit) -> Result<Edit, DecodeError> {
         EditKind::RemoveRule(rule) => Edit::RemoveRule(rule_from(rule)?),
         EditKind::SetProduceRate(edit) => set_rate(Rate::Produce, edit)?,
         EditKind::SetFetchRate(edit) => set_rate(Rate::Fetch, edit)?,
+        EditKind::SetStoredBytes(edit) => set_rate(Rate::Storage, edit)?,
         EditKind::RevokeCertificate(revoked) => {
             Edit::RevokeCertificate(digest(&revoked.digest)?, revoked.expires_ms)
         }
@@ -108,6 +110,7 @@ pub(super) fn entry_to(entry: &Entry) -> pb::SecurityRecord {
             user: text_or_empty(user.as_ref()),
             produce_bytes_per_second: quota.produce_bytes_per_second,
             fetch_bytes_per_second: quota.fetch_bytes_per_second,
+            stored_bytes: quota.stored_bytes,
         }),
         Entry::Revocation(digest, end_ms) => EntryKind::Revocation(revocation_to(digest, *end_ms)),
     };
@@ -125,6 +128,7 @@ pub(super) fn entry_from(record: pb::SecurityRecord) -> Result<Entry, DecodeErro
             Quota {
                 produce_bytes_per_second: quota.produce_bytes_per_second,
                 fetch_bytes_per_second: quota.fetch_bytes_per_second,
+                stored_bytes: quota.stored_bytes,
             },
         ),
         EntryKind::Revocation(revoked) => Entry::Revocation(digest(&revoked.digest)?, revoked.expires_ms),

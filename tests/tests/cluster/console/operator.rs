@@ -168,7 +168,7 @@ async fn rates_take_units_and_mistakes_change_nothing() -> Result<()> {
     ] {
         api.call(method, path, body)?.is_refusal(status, words)?;
     }
-    let own = json!({"user": "eve", "produce_bytes_per_second": 2 << 20, "fetch_bytes_per_second": null});
+    let own = json!({"user": "eve", "produce_bytes_per_second": 2 << 20, "fetch_bytes_per_second": null, "stored_bytes": null});
     assert_eq!(api.get("quotas/eve")?, json!({"own": own, "default": null}));
     assert_eq!(api.get("moves")?["bytes_per_second"], 3072);
     patch(&api, "moves", &json!({"bytes_per_second": null}))?;

@@ -2,13 +2,14 @@
 //!
 //! - `right`: a right that a call needs, and the sentence that refuses it
 //! - `refusals`: the list and the log of refused calls
-//! - `bucket`, `buckets`: the use of quotas
+//! - `bucket`, `buckets`, `stored`: the use of quotas
 
 mod bucket;
 mod buckets;
 mod refusals;
 mod right;
 mod settings;
+pub(super) mod stored;
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -40,6 +41,7 @@ pub struct Authorizer {
     pub metrics: Arc<Metrics>,
     refusals: Mutex<Refusals>,
     pub(in crate::service) buckets: Buckets,
+    pub(in crate::service) stored: stored::StoredBytes,
 }
 
 impl Authorizer {
@@ -55,6 +57,7 @@ impl Authorizer {
             metrics,
             refusals: Mutex::default(),
             buckets: Buckets::default(),
+            stored: stored::StoredBytes::default(),
         })
     }
 

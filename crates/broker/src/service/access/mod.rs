@@ -12,7 +12,7 @@
 //! - [`authorizer`]: the rules and the state of quotas
 //! - `exchanges`: the rights of exchanges and publishers
 //! - `owner`: the rights of a queue's owner
-//! - `quota`: applies quotas to a caller
+//! - `quota`, `storage`: apply quotas to a caller
 //! - [`teams`]: the teams of a user of single sign-on
 //! - [`topic_ref`]: a request's reference to a topic, by name or id
 
@@ -21,6 +21,7 @@ pub mod caller;
 mod exchanges;
 mod owner;
 mod quota;
+mod storage;
 pub mod teams;
 #[cfg(test)]
 mod tests;

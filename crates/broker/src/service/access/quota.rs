@@ -195,6 +195,7 @@ mod tests {
         let quota = Quota {
             produce_bytes_per_second: Some(RATE as u64),
             fetch_bytes_per_second: Some(RATE as u64),
+            stored_bytes: None,
         };
         rig.set(Entry::Quota(Some(user("billing")), quota));
         rig

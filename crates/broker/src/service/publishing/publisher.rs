@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use tidelog_cluster::ids::BrokerIncarnation;
 use tidelog_cluster::queue::QueueImage;
-use tidelog_cluster::route::{Origin, Route};
+use tidelog_cluster::route::{Origin, Origin, Route};
 use tidelog_cluster::routing::MemoryQueueId;
 use tidelog_fair::{Limit, Party, Pool};
 use tidelog_producer::Verdict;
@@ -117,6 +117,13 @@ impl Publisher {
         }
         if route.is_empty() {
             return Completion::ready(Verdict::NoQueue);
+        }
+        // A dead letter only changes its place, and must not be lost for a quota.
+        if route.origin == Origin::Client
+            && !route.stored.is_empty()
+            && let Err(full) = caller.check_storage()
+        {
+            return Completion::ready(Verdict::Failed(full));
         }
         prepare(&mut record);
         let mut owners = BTreeMap::<_, Vec<_>>::new();

@@ -122,6 +122,7 @@ impl QueueService {
         let (image, queue) = self.find(caller, Operation::Describe, name)?;
         let topic = topic_for_sends(caller, &image, &queue)?;
         self.check_current()?;
+        caller.check_storage()?;
         if let Some(meter) = caller.meter(Direction::Produce) {
             meter
                 .admit_produce(records.iter().map(QueueRecord::content_bytes).sum(), false)
