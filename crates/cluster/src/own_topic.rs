@@ -49,3 +49,29 @@ pub fn temporary<'a>(image: &'a ClusterImage, queue: &QueueImage) -> Option<&'a 
         None
     }
 }
+
+/// The default of `amqp.retention_ms`.
+pub const DECLARED_RETENTION_MS: i64 = 24 * 60 * 60 * 1000;
+/// The longest `MessageRetentionPeriod` of SQS, which is meant for unfinished messages alone.
+const MAX_SQS_RETENTION_MS: i64 = 14 * DECLARED_RETENTION_MS;
+/// A note of every queue that SQS's CreateQueue has made.
+const SQS_NOTE: &str = "sqs.CreatedTimestamp";
+
+/// True if a topic was created with its queue, and no user has asked it to keep finished messages.
+pub fn keeps_by_default(image: &ClusterImage, topic: &TopicImage) -> bool {
+    let (configs, mut queues) = (&topic.configs, image.queues_of(topic.id));
+    let (Some(queue), Some(kept_ms)) = (
+        queues.find(|queue| queue.extras.own_topic == Some(topic.id)),
+        configs.kept_ms(),
+    ) else {
+        return false;
+    };
+    let is_default = !configs.is_retention_chosen()
+        || (queue.declaration().is_some() && kept_ms == DECLARED_RETENTION_MS)
+        || (queue.extras.notes.contains_key(SQS_NOTE) && kept_ms <= MAX_SQS_RETENTION_MS);
+    // A dead letter without content only points to its original.
+    let is_pointed_at = image
+        .queues_of(topic.id)
+        .any(|queue| !queue.settings.copies_content);
+    is_default && !is_pointed_at && !topic.is_compacted()
+}

@@ -423,7 +423,7 @@ pub struct Amqp {
 impl Default for Amqp {
     fn default() -> Self {
         Self {
-            retention_ms: 24 * 60 * 60 * 1000,
+retention_ms: tidelog_cluster::own_topic::DECLARED_RETENTION_MS as u64,
         }
     }
 }

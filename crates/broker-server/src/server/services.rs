@@ -206,6 +206,9 @@ impl Components<'_> {
         (log, queues): (&LogService, &QueueService),
         authorizer: &Arc<Authorizer>,
     ) -> (ExchangeService, Publisher) {
+        let watching = queues.clone().watch_space(Arc::clone(authorizer));
+        self.tasks
+            .spawn(self.stop.clone().run_until_cancelled_owned(watching));
         let exchanges = ExchangeService::start(
             queues.clone(),
             (self.metadata.clone(), Arc::clone(self.replicas)),

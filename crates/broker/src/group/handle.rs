@@ -6,7 +6,8 @@ use tidelog_group::{
     Command, Coordinator, Effect, GroupConfig, GroupSummary, Join, Reply, RequestId, StreamId, Topics,
 };
 use tidelog_types::{
-    ErrorCode, GroupId, Marker, PartitionIndex, Refusal, TopicId, TopicName, UserName, coordinator_partition,
+    ErrorCode, GroupId, Marker, Offset, PartitionIndex, Refusal, TopicId, TopicIdPartition, TopicName,
+    UserName, coordinator_partition,
 };
 use tokio::sync::mpsc;
 
@@ -163,6 +164,29 @@ impl<L: StateLog> Groups<L> {
         groups.retain(|one: &GroupSummary| last.as_ref().is_none_or(|last| one.group <= *last));
         groups.sort_by(|a, b| a.group.cmp(&b.group));
         Ok((groups, last))
+    }
+
+    /// Returns the first offset of a partition that a group of this coordinator has yet to read.
+    pub async fn first_unread(
+        &self,
+        coordinator: PartitionIndex,
+        partition: TopicIdPartition,
+    ) -> Result<Offset, Refusal> {
+        let shard = self.runtime.shard(coordinator)?;
+        shard.check()?;
+        let name = self.topics().name(partition.topic_id).cloned();
+        let read = shard.read(move |coordinator| {
+            let state = coordinator.committed();
+            let mut uncommitted = state.groups().flat_map(|(id, _)| coordinator.uncommitted(id));
+            if uncommitted.any(|at| Some(&at.topic) == name.as_ref() && at.partition == partition.partition) {
+                return Offset::ZERO;
+            }
+            let offsets = state
+                .groups_with_offsets()
+                .filter_map(|id| Some(state.offset(id, partition)?.offset));
+            offsets.min().unwrap_or(Offset::MAX)
+        });
+        read.await
     }
 
     /// True if a group of this coordinator has an offset or a partition of the topic.

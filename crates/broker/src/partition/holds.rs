@@ -36,6 +36,11 @@ impl RetentionHolds {
         questions
     }
 
+    /// Returns the latest metadata.
+    pub(super) fn image(&self) -> Option<Arc<ClusterImage>> {
+        Some(Arc::clone(&self.queues.get()?.0.borrow()))
+    }
+
     /// Returns the offset from which records must be kept. Without an answer it keeps all, and
     /// asks. The caller must delete before it unlocks `answers`.
     pub(super) fn lowest_needed(

@@ -56,6 +56,7 @@ mod effects;
 mod event_log;
 mod fetch;
 mod fetch_budget;
+mod finished;
 mod followers;
 mod high_watermark;
 mod holds;

@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidelog_archive::tier::Change;
+use tidelog_archive::tier::{Change, DiskState};
 use tidelog_cluster::image::{ClusterImage, TopicImage};
 use tidelog_replica::Progress;
 use tidelog_replica::retention::{
@@ -157,6 +157,11 @@ impl ReplicaManager {
     /// Returns the clock that determines the age of records.
     pub fn clock(&self) -> &WallClock {
         self.context.hooks.clock()
+    }
+
+    /// Returns the size and the free space of this broker's disk, if they are known.
+    pub(crate) fn disk(&self) -> Option<DiskState> {
+        self.context.hooks.disk().state()
     }
 
     /// Returns the bytes that retention has deleted on this broker.

@@ -15,6 +15,7 @@ pub(crate) struct Retention {
     pub(crate) holds: RetentionHolds,
     by_time_bytes: AtomicU64,
     by_size_bytes: AtomicU64,
+    early_bytes: AtomicU64,
 }
 
 /// Bytes that retention has deleted since the broker started, by reason.
@@ -24,6 +25,8 @@ pub struct DeletedBytes {
     pub by_time: u64,
     /// Bytes deleted because of `retention.bytes`.
     pub by_size: u64,
+    /// Bytes of queues' finished messages that were deleted to make room.
+    pub for_space: u64,
 }
 
 impl Retention {
@@ -31,6 +34,7 @@ impl Retention {
     pub(crate) fn deleted(&self) -> DeletedBytes {
         DeletedBytes {
             by_time: self.by_time_bytes.load(Ordering::Relaxed),
+            for_space: self.early_bytes.load(Ordering::Relaxed),
             by_size: self.by_size_bytes.load(Ordering::Relaxed),
         }
     }
@@ -41,6 +45,10 @@ impl Retention {
             Reason::Size => &self.by_size_bytes,
         };
         bytes.fetch_add(expired.size_bytes, Ordering::Relaxed);
+    }
+
+    pub(super) fn note_early(&self, expired: ExpiredRange) {
+        self.early_bytes.fetch_add(expired.size_bytes, Ordering::Relaxed);
     }
 
     /// Takes the next partition that is due for a retention check.

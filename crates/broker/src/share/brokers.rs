@@ -5,9 +5,10 @@ use std::sync::{Arc, OnceLock, Weak};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use tidelog_metadata::Metadata;
-use tidelog_types::{BrokerId, GroupId, Refusal};
+use tidelog_types::{BrokerId, GroupId, Offset, Refusal, TopicIdPartition};
+use tokio::sync::{mpsc, oneshot};
 
-use super::calls::{Answer, Call};
+use super::calls::{Answer, Call, unexpected};
 use super::forwarding::Forwarder;
 use super::leader::Leader;
 use super::link::Links;
@@ -16,6 +17,9 @@ use super::mailboxes::Mailboxes;
 use crate::coordinator::ReplicaLog;
 use crate::group::Groups;
 
+/// A partition of [`Call::TrimFinished`], and the way back for its log start.
+pub(super) type Trim = (TopicIdPartition, oneshot::Sender<Result<Offset, Refusal>>);
+
 /// All brokers, as leaders of partitions and as coordinators of consumer groups.
 pub(crate) struct Brokers {
     pub(super) metadata: Metadata,
@@ -23,6 +27,7 @@ pub(crate) struct Brokers {
     pub(super) leader: Arc<Leader>,
     pub(super) groups: Groups<ReplicaLog>,
     pub(super) mailboxes: Mailboxes,
+    pub(super) trims: mpsc::Sender<Trim>,
     pub(crate) losses: Losses,
     /// It is built on the queues, and so comes later.
     pub(super) forwarder: OnceLock<Weak<dyn Forwarder>>,
@@ -58,6 +63,23 @@ impl Brokers {
             Call::HasReader(partition, topic) => {
                 let groups = self.groups.clone();
                 async move { groups.has_reader(partition, topic).await.map(Answer::HasGroup) }.boxed()
+            }
+            Call::FirstUnread(coordinator, partition) => {
+                let groups = self.groups.clone();
+                async move {
+                    groups
+                        .first_unread(coordinator, partition)
+                        .await
+                        .map(Answer::Offset)
+                }
+                .boxed()
+            }
+            Call::TrimFinished(partition) => {
+                let (trims, (reply, result)) = (self.trims.clone(), oneshot::channel());
+                Box::pin(async move {
+                    let _ = trims.send((partition, reply)).await;
+                    result.await.map_err(|_| unexpected())?.map(Answer::Offset)
+                })
             }
             Call::HasGroup(group) => has_group(self.groups.clone(), group).boxed(),
         }

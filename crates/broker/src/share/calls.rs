@@ -31,6 +31,10 @@ pub(super) enum Call {
     HasGroup(GroupId),
     /// Asks the group coordinator on this partition whether one of its groups reads a topic.
     HasReader(PartitionIndex, TopicId),
+    /// Asks the group coordinator on this partition for the first offset that its groups need.
+    FirstUnread(PartitionIndex, TopicIdPartition),
+    /// Asks a leader to delete the records that are kept only by default, and for its log start.
+    TrimFinished(TopicIdPartition),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -44,6 +48,7 @@ pub(super) enum Answer {
     /// One entry for each of [`Parcel::mail`].
     Deliver(Vec<Reception>),
     HasGroup(bool),
+    Offset(Offset),
 }
 
 /// Messages for the memory queues of one broker. Its sender has one under way, and may repeat it.

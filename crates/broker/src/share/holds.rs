@@ -6,9 +6,11 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use futures::future::join_all;
 use tidelog_share::{Reply, Request};
+use tidelog_types::Offset;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
+use super::brokers::{Brokers, Trim};
 use super::coordinators::QueueCoordinators;
 use crate::partition::{HoldQuestion, ReplicaManager};
 
@@ -25,21 +27,49 @@ pub(super) async fn answer(
 ) {
     let (coordinators, replicas) = (&coordinators, &replicas);
     let answer_one = |question: HoldQuestion| async move {
-        let ask = |queue: &_| {
-            coordinators.decide(
-                *queue,
-                Request::Hold(question.partition, question.until),
-                PATIENCE,
-            )
-        };
-        let replies = join_all(question.queues.iter().map(ask)).await;
-        let offsets = replies.into_iter().map(|reply| match reply {
-            Ok(Reply::Hold(offset)) => Some(offset),
-            _ => None,
-        });
-        // A missing answer sorts first.
-        replicas.answer_hold(&question, offsets.min().flatten());
+        replicas.answer_hold(&question, lowest_needed(coordinators, &question).await);
     };
     let questions = ReceiverStream::new(questions);
     questions.for_each_concurrent(MAX_IN_FLIGHT, answer_one).await;
+}
+
+/// Returns `None` unless all queues answer.
+async fn lowest_needed(coordinators: &QueueCoordinators, question: &HoldQuestion) -> Option<Offset> {
+    let ask = |queue: &_| {
+        coordinators.decide(
+            *queue,
+            Request::Hold(question.partition, question.until),
+            PATIENCE,
+        )
+    };
+    let replies = join_all(question.queues.iter().map(ask)).await;
+    let offsets = replies.into_iter().map(|reply| match reply {
+        Ok(Reply::Hold(offset)) => Some(offset),
+        _ => None,
+    });
+    // A missing answer sorts first.
+    offsets.min().flatten()
+}
+
+/// Deletes the records that all queues and groups have finished, for brokers that need the space.
+pub(super) async fn trim_finished(
+    trims: mpsc::Receiver<Trim>,
+    (coordinators, brokers): (QueueCoordinators, Arc<Brokers>),
+    replicas: Arc<ReplicaManager>,
+) {
+    let (coordinators, brokers, replicas) = (&coordinators, &brokers, &replicas);
+    let trim_one = |(id, reply): Trim| async move {
+        let trimming = async {
+            let partition = replicas.target(id)?;
+            if let Some(question) = partition.ask_for_finished(brokers.first_unread(id).await?) {
+                let lowest = lowest_needed(coordinators, &question).await;
+                Arc::clone(&partition).trim_finished(question, lowest).await?;
+            }
+            partition.log_start()
+        };
+        let _ = reply.send(trimming.await);
+    };
+    ReceiverStream::new(trims)
+        .for_each_concurrent(MAX_IN_FLIGHT, trim_one)
+        .await;
 }

@@ -91,6 +91,18 @@ impl PartitionLeaders {
         self.read(read).await.map(drop)
     }
 
+    /// Makes a leader delete finished records early. Returns its log start.
+    pub(crate) async fn trim_finished(&self, partition: TopicIdPartition) -> Result<Offset, Refusal> {
+        let ((leader, _), call) = (self.leader_of(partition)?, Call::TrimFinished(partition));
+        match self
+            .call_while_leading(leader, partition, call, Duration::ZERO)
+            .await?
+        {
+            Answer::Offset(start) => Ok(start),
+            _ => Err(unexpected()),
+        }
+    }
+
     /// Reads until every offset of `read` is covered. An offset without a result has no record. The
     /// caller must keep the sum of the records small.
     pub async fn read_all(&self, mut read: Read) -> Result<Vec<QueueRecord>, Refusal> {

@@ -3,6 +3,7 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::brokers::Brokers;
@@ -39,7 +40,9 @@ pub fn start(
 ) -> (Dispatcher, ShareService) {
     let (metadata, replicas, stop) = (host.metadata, host.replicas, host.stop);
     let leader = Arc::new(Leader::new(Arc::clone(replicas), metadata.clone(), validator));
+    let (trims, wanted_trims) = mpsc::channel(1);
     let brokers = Arc::new(Brokers {
+        trims,
         metadata: metadata.clone(),
         links: Links::new(metadata.peers().clone(), stop.clone()),
         leader: Arc::clone(&leader),
@@ -65,6 +68,12 @@ pub fn start(
         .spawn(stop.clone().run_until_cancelled_owned(answering));
     host.tasks
         .spawn(stop.clone().run_until_cancelled_owned(close_batches(leader)));
+    let trimming = holds::trim_finished(
+        wanted_trims,
+        (coordinators.clone(), Arc::clone(&brokers)),
+        Arc::clone(replicas),
+    );
+    host.tasks.spawn(stop.clone().run_until_cancelled_owned(trimming));
     host.tasks.spawn(log_losses(Arc::clone(&brokers), stop.clone()));
     let service = ShareService {
         router,

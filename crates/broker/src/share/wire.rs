@@ -48,6 +48,11 @@ pub(super) fn call_to(call: Call) -> WireCall {
             batch,
         }),
         Call::Deliver(parcel) => WireCall::Deliver(parcel_to(parcel)),
+        Call::FirstUnread(coordinator, partition) => WireCall::FirstUnread(peer::ShareFirstUnread {
+            coordinator: coordinator.0,
+            partition: Some(partition_to(partition)),
+        }),
+        Call::TrimFinished(partition) => WireCall::TrimFinished(partition_to(partition)),
         Call::HasGroup(group) => WireCall::HasGroup(group.to_string()),
         Call::HasReader(partition, topic_id) => {
             WireCall::HasReader(partition_to(TopicIdPartition { topic_id, partition }))
@@ -67,6 +72,11 @@ pub(super) fn call_from(call: WireCall) -> Option<Call> {
         WireCall::Publish(publish) => Call::Publish(partition_from(&publish.partition?)?, publish.batch),
         WireCall::PublishOnce(once) => Call::PublishOnce(partition_from(&once.partition?)?, once.batch),
         WireCall::Deliver(parcel) => Call::Deliver(parcel_from(parcel)?),
+        WireCall::FirstUnread(call) => Call::FirstUnread(
+            PartitionIndex(call.coordinator),
+            partition_from(&call.partition?)?,
+        ),
+        WireCall::TrimFinished(partition) => Call::TrimFinished(partition_from(&partition)?),
         WireCall::HasGroup(group) => Call::HasGroup(group.parse().ok()?),
         WireCall::HasReader(range) => {
             let TopicIdPartition { topic_id, partition } = partition_from(&range)?;
@@ -99,6 +109,7 @@ pub(super) fn answer_to(answer: Result<Answer, Refusal>) -> WireAnswer {
         Ok(Answer::Deliver(all)) => WireAnswer::Delivered(peer::ShareReceptions {
             receptions: all.into_iter().map(|one| reception_to(one).into()).collect(),
         }),
+        Ok(Answer::Offset(offset)) => WireAnswer::Offset(offset.0),
         Ok(Answer::HasGroup(exists)) => WireAnswer::HasGroup(exists),
     }
 }
@@ -120,6 +131,7 @@ pub(super) fn answer_from(answer: Option<WireAnswer>) -> Result<Answer, Refusal>
             let all = list.receptions.into_iter().map(reception_from);
             all.collect::<Option<_>>().map(Answer::Deliver)
         }
+        WireAnswer::Offset(offset) => Some(Answer::Offset(Offset(offset))),
         WireAnswer::HasGroup(exists) => Some(Answer::HasGroup(exists)),
         reply => replies::from(reply).map(Answer::Decision),
     };

@@ -280,6 +280,9 @@ impl ExchangeService {
                 .try_for_each(|topic| caller.authorize_by_id(Operation::Delete, topic))
         });
         rights(caller)?;
+        queues
+            .trim_before_end(&queue, caller.listener.authorizer.as_deref())
+            .await;
         self.commit(caller, request(caller, vhost, edit), rights).await?;
         queues.await_end(queue.id).await;
         tracing::info!(%caller, queue = queue.name.as_str(), "queue deleted");

@@ -474,6 +474,8 @@ impl QueueService {
                     .authorize_by_id(Operation::Delete, topic)
             })
         };
+        self.trim_before_end(queue, caller.listener.authorizer.as_deref())
+            .await;
         let proposal = match topic {
             Some(_) => proposal::end_queues(vec![(queue.id, EndStep::Begin(self.now_ms()))]),
             None => proposal::delete_queue(queue.id),

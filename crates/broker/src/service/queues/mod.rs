@@ -7,6 +7,7 @@
 //! - [`manage`]: creates, alters and deletes queues
 //! - `ending`: deleted ones that still owe dead letters
 //! - `purge`: empties them
+//! - `space`: deletes finished messages when space is short
 //! - [`describe`]: counts, for people and for metrics
 //! - `exact`: counts that include every confirmed message
 //! - `rates`: their history, and the records that arrive behind a long backlog
@@ -41,6 +42,7 @@ mod rates;
 pub mod redrive;
 pub mod send;
 mod share_groups;
+mod space;
 pub mod sqs_id;
 pub mod with_topic;
 pub mod work;

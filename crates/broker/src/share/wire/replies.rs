@@ -72,7 +72,8 @@ pub(super) fn from(reply: Wire) -> Option<Reply> {
         | Wire::Published(_)
         | Wire::PublishedOnce(_)
         | Wire::Delivered(_)
-        | Wire::HasGroup(_) => {
+        | Wire::HasGroup(_)
+        | Wire::Offset(_) => {
             return None;
         }
     })
