@@ -17,6 +17,6 @@ pub mod server;
 
 pub use offline::read_topic_names;
 pub use server::{Addresses, Server, StartError};
-pub use tidelog_broker::service::security::AUDIT_TARGET;
+pub use tidelog_broker::service::AUDIT_TARGET;
 pub use tidelog_cluster::configs::{NAMES as TOPIC_CONFIGS, has_no_effect};
 pub use tidelog_registry::{Compiler, compile_as_child};

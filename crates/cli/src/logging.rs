@@ -12,13 +12,14 @@ use std::io::{self, IsTerminal};
 
 use anyhow::{Result, anyhow};
 use jiff::Timestamp;
+use tidelog_broker_server::AUDIT_TARGET;
 use tidelog_types::{Printable, plural};
 use tracing::field::{Field, Visit};
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::fmt::format::{FormatEvent, FormatFields, Writer};
-use tracing_subscriber::fmt::{FmtContext, SubscriberBuilder};
+use tracing_subscriber::fmt::{FmtContext, MakeWriter, SubscriberBuilder};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::util::SubscriberInitExt;
@@ -64,6 +65,33 @@ pub(crate) fn filter(text: &str) -> Result<EnvFilter> {
     let parts: Vec<String> = parts.into_iter().map(targets::current).collect();
     let whole = format!("{SILENCED_BY_DEFAULT},{}", parts.join(","));
     Ok(EnvFilter::try_new(whole).map_err(|error| refused(&error))?)
+}
+
+/// Adds the audit trail to a filter that does not name it, so that a higher level hides no change.
+pub(crate) fn with_audit(filter: &str) -> String {
+    if filter.contains(AUDIT_TARGET) || filter.trim().eq_ignore_ascii_case("off") {
+        return filter.to_owned();
+    }
+    format!("{AUDIT_TARGET}=info,{filter}")
+}
+
+/// Gives audit lines the room that the queue of lines keeps for them.
+struct LogWriter;
+
+impl MakeWriter<'_> for LogWriter {
+    type Writer = Stderr;
+
+    fn make_writer(&self) -> Stderr {
+        Stderr::Plain
+    }
+
+    fn make_writer_for(&self, metadata: &tracing::Metadata<'_>) -> Stderr {
+        if metadata.target() == AUDIT_TARGET {
+            Stderr::Audit
+        } else {
+            Stderr::Plain
+        }
+    }
 }
 
 /// Warns if this program is unoptimised, so that its speed is not taken for Tidelog's.
@@ -126,14 +154,13 @@ fn builder(
     tracing_subscriber::fmt::format::DefaultFields,
     tracing_subscriber::fmt::format::Format,
     EnvFilter,
-    fn() -> Stderr,
+    LogWriter,
 > {
-    let writer: fn() -> Stderr = || Stderr;
     tracing_subscriber::fmt()
         .with_env_filter(filter)
         // Internal errors would be logged with `eprintln!`, which panics if standard error is gone.
         .log_internal_errors(false)
-        .with_writer(writer)
+        .with_writer(LogWriter)
 }
 
 fn lost_lines(lost: u64) -> String {

@@ -1,5 +1,6 @@
 //! The traits through which a broker gives the registry its metadata, and a caller's rights.
 
+use std::any::Any;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -45,7 +46,7 @@ pub enum Need<'a> {
 }
 
 /// One caller's rights, by the broker's current metadata.
-pub trait Rights: Send + Sync {
+pub trait Rights: Any + Send + Sync {
     /// Returns the party whose shares the caller uses.
     fn party(&self) -> Party;
 

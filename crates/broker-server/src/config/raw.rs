@@ -423,7 +423,7 @@ pub struct Amqp {
 impl Default for Amqp {
     fn default() -> Self {
         Self {
-retention_ms: tidelog_cluster::own_topic::DECLARED_RETENTION_MS as u64,
+            retention_ms: tidelog_cluster::own_topic::DECLARED_RETENTION_MS as u64,
         }
     }
 }

@@ -468,7 +468,7 @@ async fn g12_read_after_fenced_commit_is_refused() {
     rig.log.fence_by_append(rig.partition);
     let (service, caller) = (rig.service(), Caller::test());
     let commit = service.commit(&caller, &rig.group, None, None, vec![offset_to_commit(2)]);
-    let commit = async { service.committed(&rig.group, commit.await?, TIMEOUT).await };
+    let commit = service.committed(&rig.group, commit.await.unwrap(), TIMEOUT);
     let (committed, read) = tokio::join!(commit, rig.committed());
     assert!(committed.unwrap_err().code.is_retriable());
     let error = read.expect_err("what is read may be another leader's past");

@@ -103,7 +103,11 @@ impl LogStats {
             "Bytes that retention deleted from the logs that this broker leads",
             deleted.clone(),
         );
-        let DeletedBytes { by_time, by_size, for_space } = self.deleted;
+        let DeletedBytes {
+            by_time,
+            by_size,
+            for_space,
+        } = self.deleted;
         for (reason, bytes) in [("time", by_time), ("size", by_size), ("space", for_space)] {
             let labels = vec![("reason", reason.to_owned())];
             deleted.get_or_create(&labels).inc_by(bytes);
@@ -295,7 +299,7 @@ mod tests {
             deleted: DeletedBytes {
                 by_time: 5,
                 by_size: 0,
-for_space: 0,
+                for_space: 0,
             },
             compacted_bytes: 9,
             uncleanable_partitions: 1,

@@ -65,6 +65,7 @@ pub struct Metrics {
     pub fetched_bytes: Counter,
     /// Checks that found a right missing.
     pub denials: Counter,
+    pub audit_lines: Counter,
     /// Time for which users were over their quotas, summed over users and directions.
     pub throttle_seconds: Counter<f64, AtomicU64>,
     produce_seconds: Histogram,
@@ -148,6 +149,7 @@ impl Metrics {
         let produce_errors = Counter::default();
         let fetched_bytes = Counter::default();
         let denials = Counter::default();
+        let audit_lines = Counter::default();
         let throttle_seconds = Counter::default();
         // Buckets from 100 µs to 13 s, each twice the previous one.
         let produce_seconds = Histogram::new(exponential_buckets(0.000_1, 2.0, 18));
@@ -173,6 +175,7 @@ impl Metrics {
                 "Authorization checks that found a missing right",
                 &denials,
             ),
+            ("audit_lines", "Lines of the audit trail", &audit_lines),
         ];
         for (name, help, counter) in counters {
             registry.register(name, help, counter.clone());
@@ -199,6 +202,7 @@ impl Metrics {
             produce_errors,
             fetched_bytes,
             denials,
+            audit_lines,
             throttle_seconds,
             produce_seconds,
             connections,

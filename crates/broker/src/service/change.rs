@@ -8,7 +8,7 @@ use tidelog_metadata::{Authorize, Metadata, ProposeError};
 use tidelog_types::advice::Explanation;
 use tidelog_types::{ErrorCode, Refusal};
 
-use super::Caller;
+use super::{Caller, audit};
 
 /// Maximum time that a metadata change may take to commit.
 pub const MAX_CHANGE_WAIT: Duration = Duration::from_secs(10);
@@ -29,9 +29,28 @@ pub(super) async fn change<A>(
         caller.is_restricted().then_some(again),
         within.min(MAX_CHANGE_WAIT),
     );
-    let party = caller.party();
+    let (party, line) = (
+        caller.party(),
+        caller.audit(audit::of_command(&metadata.image(), proposal.command())),
+    );
     let changed = metadata.propose_authorized(proposal, &party, again, within);
-    changed.await.map_err(refused_proposal)
+    audited(line, changed.await)
+}
+
+/// Ends the audit line of a proposal.
+pub(super) fn audited<A>(
+    line: audit::Line,
+    outcome: Result<Outcome<A>, ProposeError>,
+) -> Result<Outcome<A>, Refusal> {
+    let outcome = outcome.map_err(refused_proposal);
+    line.end(refusal_in(&outcome));
+    outcome
+}
+
+pub(super) fn refusal_in<A>(outcome: &Result<Outcome<A>, Refusal>) -> Option<&Refusal> {
+    outcome
+        .as_ref()
+        .map_or_else(Some, |outcome| outcome.result.as_ref().err())
 }
 
 /// Converts a failed metadata proposal to a refusal: NOT_CONTROLLER if nothing changed,

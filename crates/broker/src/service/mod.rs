@@ -26,8 +26,10 @@
 //! - [`bucket`]: describes, checks and claims the object store
 //! - [`load`]: sizes, rates and lag, with their history
 //! - `change`: proposes a caller's change of the metadata
+//! - `audit`: logs each call that destroys or reconfigures
 
 pub mod access;
+mod audit;
 pub mod bucket;
 mod change;
 pub mod cluster;
@@ -58,6 +60,7 @@ pub use crate::ticks;
 pub use access::caller::{Caller, Listener, LoginCheck, Principal, client_id};
 pub use access::teams::Teams;
 pub use access::topic_ref::TopicRef;
+pub use audit::AUDIT_TARGET;
 pub use change::MAX_CHANGE_WAIT;
 
 /// Everything that a front end needs from its broker. Cheap to clone.

@@ -114,12 +114,6 @@ impl MoveService {
             );
             let outcome = change(&self.metadata, caller, authorize, proposal, left).await?;
             let mut refused = outcome.result?;
-            let cancelled = chunk
-                .iter()
-                .filter(|(id, (_, target))| target.is_none() && !refused.contains_key(id));
-            let cancelled = cancelled.count();
-            let (begun, refusals) = (chunk.len() - cancelled - refused.len(), refused.len());
-            tracing::info!(%caller, begun, cancelled, refusals, "changed the moves of partitions");
             for (id, (at, _)) in chunk {
                 results[*at] = refused.remove(id).map_or(Ok(()), Err);
             }
@@ -166,17 +160,13 @@ impl MoveService {
         bytes_per_second: Option<u64>,
         within: Duration,
     ) -> Result<MetadataIndex, Refusal> {
-        let index = self
-            .apply(
-                caller,
-                authorize,
-                proposal::set_move_rate(bytes_per_second),
-                within,
-            )
-            .await?;
-        let bytes_per_second = bytes_per_second.unwrap_or(moves::DEFAULT_RATE);
-        tracing::info!(%caller, bytes_per_second, "set the rate at which partitions move");
-        Ok(index)
+        self.apply(
+            caller,
+            authorize,
+            proposal::set_move_rate(bytes_per_second),
+            within,
+        )
+        .await
     }
 
     /// Makes a change, and waits until this broker's metadata shows it.

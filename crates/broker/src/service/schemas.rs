@@ -3,6 +3,7 @@
 //! `T-key` and `T-value` take the rights of the topic T. Any other subject, such as a Protobuf
 //! import, may be read with any login, and changed with the right on `topic:SUBJECT`.
 
+use std::any::Any;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,7 +17,8 @@ use tidelog_types::{ClusterId, Refusal, Subject, UserName};
 
 use super::access::Operation;
 use super::access::caller::Caller;
-use super::change::{MAX_SPREAD_WAIT, refused_proposal};
+use super::audit;
+use super::change::{MAX_SPREAD_WAIT, audited};
 use crate::metrics::Metrics;
 use crate::partition::ReplicaManager;
 use crate::validator::BatchValidator;
@@ -85,6 +87,8 @@ impl Host for Broker {
         within: Duration,
     ) -> BoxFuture<'a, Result<Outcome<SchemaResult>, Refusal>> {
         Box::pin(async move {
+            let own = caller.and_then(|(rights, _)| (rights as &dyn Any).downcast_ref());
+            let line = own.map(|CallerRights(own)| own.audit(audit::of_schemas(&self.image(), &edit)));
             let party = caller.map_or(Party::Brokers, |(rights, _)| rights.party());
             let caller = caller.filter(|(rights, _)| rights.is_restricted());
             let again = caller.map(|(rights, need)| move || rights.require(need));
@@ -92,7 +96,7 @@ impl Host for Broker {
             let proposing =
                 self.metadata
                     .propose_authorized(proposal::alter_schemas(edit), &party, again, within);
-            proposing.await.map_err(refused_proposal)
+            audited(line.unwrap_or_default(), proposing.await)
         })
     }
 

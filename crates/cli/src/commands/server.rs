@@ -161,7 +161,7 @@ pub(crate) fn run(flags: &Flags) -> Result<()> {
     }
     fail_stop::on_panic();
     keep_files_private();
-    logging::start(&loaded.config.log_filter)?;
+    logging::start(&logging::with_audit(&loaded.config.log_filter))?;
     raise_limit();
     let runtime = footprint::runtime()?;
     let served = runtime.block_on(serve(loaded.config, flags.stay_when_unusable));

@@ -22,6 +22,8 @@ use queue::Queue;
 pub(crate) const EXIT_FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum time for which a progress bar stays hidden while a line is written.
 const BAR_FLUSH_TIMEOUT: Duration = Duration::from_millis(100);
+/// Size of the queue up to which it still takes audit lines, in bytes.
+const AUDIT_BYTES: usize = 64 * 1024 * 1024;
 
 /// The process-wide queue, which is global like standard error itself.
 static QUEUE: LazyLock<Queue> = LazyLock::new(|| Queue::start(io::stderr(), plain_notice));
@@ -87,11 +89,17 @@ fn plain_notice(lost: u64) -> Vec<u8> {
 
 /// A writer for code that formats a whole line and writes it at once. It never fails.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Stderr;
+pub(crate) enum Stderr {
+    Plain,
+    Audit,
+}
 
 impl Write for Stderr {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        emit(bytes.to_vec());
+        match self {
+            Self::Plain => emit(bytes.to_vec()),
+            Self::Audit => QUEUE.push_within(bytes.to_vec(), AUDIT_BYTES),
+        }
         Ok(bytes.len())
     }
 

@@ -70,12 +70,16 @@ impl Queue {
 
     /// Adds a line, or counts it as lost if the queue is full.
     pub(super) fn push(&self, line: Vec<u8>) {
+        self.push_within(line, MAX_BYTES);
+    }
+
+    pub(super) fn push_within(&self, line: Vec<u8>, max_bytes: usize) {
         let Shared {
             queued_bytes,
             dropped,
             ..
         } = &*self.shared;
-        let add = |bytes| Some(bytes + cost(&line)).filter(|bytes| *bytes <= MAX_BYTES);
+        let add = |bytes| Some(bytes + cost(&line)).filter(|bytes| *bytes <= max_bytes);
         if queued_bytes.fetch_update(SeqCst, SeqCst, add).is_ok() {
             let dropped_before = dropped.swap(0, SeqCst);
             let _ = self.messages.send(Message::Line { line, dropped_before });

@@ -106,7 +106,6 @@ impl BucketService {
             within,
         )
         .await?;
-        tracing::info!(%caller, "claimed this cluster's folder in the bucket");
         Ok(true)
     }
 

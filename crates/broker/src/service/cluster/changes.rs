@@ -34,7 +34,6 @@ impl ClusterService {
         )
         .await?;
         outcome.result?;
-        tracing::info!(%caller, %level, "raised the cluster's feature level");
         Ok((level, outcome.index))
     }
 
@@ -59,7 +58,7 @@ impl ClusterService {
             .map_or_else(proposal::elect_preferred_leaders, proposal::elect_leaders_of);
         let outcome = change(&self.metadata, caller, authorize, proposal, within).await?;
         let moved = outcome.result?;
-        tracing::info!(%caller, moved, "moved leaderships back to the preferred leaders");
+        tracing::info!(%caller, moved, "the election of preferred leaders has ended");
         self.image_at(outcome.index).await
     }
 

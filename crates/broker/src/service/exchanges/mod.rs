@@ -50,7 +50,7 @@ pub use self::topology::{BindingRequest, BindingTarget, NewExchange};
 use crate::partition::ReplicaManager;
 use crate::service::access::authorizer::Authorizer;
 use crate::service::queues::QueueService;
-use crate::service::{Caller, Listener, Principal};
+use crate::service::{Caller, Listener, Principal, audit};
 
 /// Maximum wait of one step of a call. It covers an election and the fencing of a silent broker.
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -217,9 +217,12 @@ impl ExchangeService {
         request: EditRequest,
         rights: RightsCheck,
     ) -> Result<(), Refusal> {
+        let line = caller.audit(audit::of_routing(&self.shared.queues.image(), &request.edit));
         let index = self
             .patiently(self.shared.committer.submit(caller, request, rights))
-            .await?;
+            .await;
+        line.end(index.as_ref().err());
+        let index = index?;
         self.spread(index).await
     }
 

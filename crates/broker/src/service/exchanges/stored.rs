@@ -285,7 +285,6 @@ impl ExchangeService {
             .await;
         self.commit(caller, request(caller, vhost, edit), rights).await?;
         queues.await_end(queue.id).await;
-        tracing::info!(%caller, queue = queue.name.as_str(), "queue deleted");
         Ok(messages)
     }
 

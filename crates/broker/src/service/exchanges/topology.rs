@@ -113,16 +113,9 @@ impl ExchangeService {
                 .by_cluster_right(Operation::Delete)
                 .authorize_exchange(Operation::Delete, &own)
         });
-        let edit = Edit::DeleteExchange {
-            name: name.clone(),
-            if_unused,
-        };
+        let edit = Edit::DeleteExchange { name, if_unused };
         self.edit(caller, &image, request(caller, vhost, edit), rights)
-            .await?;
-        if image.routing.exchange(&name).is_some() {
-            tracing::info!(%caller, exchange = name.as_str(), "exchange deleted");
-        }
-        Ok(())
+            .await
     }
 
     pub async fn bind(

@@ -3,6 +3,7 @@
 //! A group is served by its coordinator, the leader of one partition of `__consumer_offsets`. Any
 //! other broker responds with NOT_COORDINATOR and names the coordinator.
 
+mod resets;
 mod rights;
 
 use std::collections::BTreeSet;
@@ -27,6 +28,7 @@ use tidelog_types::{
 use crate::coordinator::{PendingReply, leader, redirected};
 use crate::group::{GroupKind, Groups};
 use crate::service::access::Operation;
+use crate::service::audit::{Deed, Line, list};
 use crate::service::log::succession::Succession;
 use crate::service::{Caller, TopicRef};
 
@@ -34,6 +36,8 @@ pub use crate::coordinator::{ReplicaLog, StateLog};
 pub use crate::group::MemberStream;
 pub use rights::known_partitions;
 
+/// Maximum number of old offsets in an audit line.
+const AUDITED_OFFSETS: usize = 1000;
 /// Maximum time that a commit or deletion waits for replication.
 pub const MAX_REPLICATION_WAIT: Duration = Duration::from_secs(10);
 
@@ -58,6 +62,7 @@ pub struct GroupService<L = ReplicaLog> {
     cpu: Cpu,
     /// Bounds the results that wait to be encoded, and the reads ahead of a heartbeat.
     reads: Pool,
+    resets: Arc<resets::Resets>,
     /// `None` on a log that has no other replicas.
     succession: Option<Succession>,
 }
@@ -69,6 +74,7 @@ impl<L> Clone for GroupService<L> {
             images: Arc::clone(&self.images),
             cpu: self.cpu.clone(),
             reads: self.reads.clone(),
+            resets: Arc::clone(&self.resets),
             succession: self.succession.clone(),
         }
     }
@@ -90,6 +96,7 @@ pub struct GroupOffsets {
 
 /// A change of committed offsets that was queued at its coordinator.
 pub struct PendingCommit {
+    line: Line,
     /// `None` if every partition was refused for a missing right.
     reply: Option<PendingReply<Reply>>,
     /// The partitions that were refused for a missing right.
@@ -161,6 +168,7 @@ impl<L: StateLog> GroupService<L> {
             images,
             cpu: resources.cpu.clone(),
             reads: resources.pool(READS),
+            resets: Arc::default(),
             succession: None,
         }
     }
@@ -444,6 +452,15 @@ impl<L: StateLog> GroupService<L> {
         }
         let failures = rights::take_unreadable(caller, &mut offsets, |one| (&one.topic, one.partition));
         let is_empty = offsets.is_empty();
+        let mut deed = None;
+        if member.is_none() && permit.is_none() && !is_empty && self.resets.note(caller, group) {
+            let new = offsets.iter().map(|one| {
+                let offset = one.offset.map_or("none".to_owned(), |offset| offset.to_string());
+                format!("{}-{}={offset}", one.topic, one.partition)
+            });
+            let new = list(new);
+            deed = Some(Box::pin(self.deed("group offsets set", group)).await.to(new));
+        }
         let command = |request| {
             let group = group.clone();
             match permit {
@@ -465,8 +482,26 @@ impl<L: StateLog> GroupService<L> {
             }
         };
         let user = caller.creator(&self.image());
-        self.queue(group, |request| command(request).by(user), is_empty, failures)
-            .await
+        let pending = self
+            .queue(group, |request| command(request).by(user), is_empty, failures)
+            .await?;
+        Ok(PendingCommit {
+            line: caller.audit(deed),
+            ..pending
+        })
+    }
+
+    /// Describes a change of a group, with the first offsets that it has now.
+    async fn deed(&self, message: &'static str, group: &GroupId) -> Deed {
+        let old = self.groups.read(group, |coordinator, group| {
+            let all = coordinator.committed().offsets(group).take(AUDITED_OFFSETS);
+            Ok(all.map(|(id, own)| (*id, own.offset)).collect::<Vec<_>>())
+        });
+        let (old, topics) = (old.await.unwrap_or_default(), self.topics());
+        let old = old.iter().filter_map(|(id, offset)| {
+            Some(format!("{}-{}={offset}", topics.name(id.topic_id)?, id.partition))
+        });
+        Deed::new(message).group(group).from(list(old))
     }
 
     /// Queues a change of offsets, unless it `is_empty` because all its partitions are `failures`.
@@ -485,7 +520,11 @@ impl<L: StateLog> GroupService<L> {
                     .await?,
             )
         };
-        Ok(PendingCommit { reply, failures })
+        Ok(PendingCommit {
+            line: Line::default(),
+            reply,
+            failures,
+        })
     }
 
     /// Waits until a commit is replicated, and returns the refused partitions. After `within` it
@@ -496,7 +535,11 @@ impl<L: StateLog> GroupService<L> {
         commit: PendingCommit,
         within: Duration,
     ) -> Result<Vec<CommitFailure>, Refusal> {
-        let PendingCommit { reply, mut failures } = commit;
+        let PendingCommit {
+            line,
+            reply,
+            mut failures,
+        } = commit;
         let Some(reply) = reply else {
             return Ok(failures);
         };
@@ -506,7 +549,9 @@ impl<L: StateLog> GroupService<L> {
                 other => unreachable!("unexpected reply to a commit: {other:?}"),
             }
         });
-        failures.extend(committed.await?);
+        let committed = committed.await;
+        line.end(committed.as_ref().err());
+        failures.extend(committed?);
         Ok(failures)
     }
 
@@ -630,15 +675,17 @@ impl<L: StateLog> GroupService<L> {
         caller.authorize_group(Operation::Delete, group)?;
         let failures = rights::take_unreadable(caller, &mut partitions, |(topic, index)| (topic, *index));
         let is_empty = partitions.is_empty();
+        let named = list(partitions.iter().map(|(topic, index)| format!("{topic}-{index}")));
+        let deed = self.deed("group offsets deleted", group).await.detail(named);
         let command = |request| Command::DeleteOffsets {
             request,
             group: group.clone(),
             partitions,
         };
         let pending = self.queue(group, command, is_empty, failures).await?;
-        let failures = self.committed(group, pending, within).await?;
-        tracing::info!(%caller, %group, "group offsets deleted");
-        Ok(failures)
+        let line = caller.audit((!is_empty).then_some(deed));
+        self.committed(group, PendingCommit { line, ..pending }, within)
+            .await
     }
 
     /// Deletes an empty group and its offsets. Like a commit, it waits for replication.
@@ -648,10 +695,10 @@ impl<L: StateLog> GroupService<L> {
             request,
             group: group.clone(),
         };
-        self.deletion_reply(group, within.min(MAX_REPLICATION_WAIT), command)
-            .await?;
-        tracing::info!(%caller, %group, "group deleted");
-        Ok(())
+        let line = caller.audit(self.deed("group deleted", group).await);
+        line.around(self.deletion_reply(group, within.min(MAX_REPLICATION_WAIT), command))
+            .await
+            .map(drop)
     }
 
     /// Authorizes an operation on a group's configs. A group has none of its own.

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use super::LogService;
 use crate::partition::DeletedRecords;
 use crate::service::access::Operation;
+use crate::service::audit::Deed;
 use crate::service::{Caller, DecodeResult, TopicRef};
 
 /// Default and maximum time to wait for the in-sync replicas.
@@ -54,9 +55,15 @@ impl LogService {
             let partition = self.shared.replicas.target(target.id)?;
             // A refusal shows this time, so only whole seconds are taken off.
             let left = timeout.saturating_sub(Duration::from_secs(began.elapsed().as_secs()));
-            partition
-                .delete_records(wanted.leader_epoch, wanted.before, is_exact, left)
-                .await
+            let deed = Deed::new("records deleted")
+                .topic(&target.topic.name)
+                .detail(format!("the start of partition {}", wanted.partition));
+            let new = wanted
+                .before
+                .map_or("the log's end".to_owned(), |offset| offset.to_string());
+            let old = partition.log_start().unwrap_or_else(|_| partition.local_start());
+            let deleting = partition.delete_records(wanted.leader_epoch, wanted.before, is_exact, left);
+            caller.audit(deed.from(old).to(new)).around(deleting).await
         });
         gather(deleted, MAX_CONCURRENT, |_| {}).await
     }

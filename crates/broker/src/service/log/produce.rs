@@ -244,7 +244,7 @@ impl LogService {
     ) -> Result<CheckedBatch, Refusal> {
         let produce = produce?;
         let target = self.resolve(caller, Operation::Write, &produce.topic, produce.partition)?;
-caller.check_storage()?;
+        caller.check_storage()?;
         let (max_bytes, validator) = (target.topic.configs.max_message_bytes(), &self.shared.validator);
         let needs_ids = matches!(produce.data, ProduceData::Once(_));
         let checks_ids = needs_ids

@@ -43,9 +43,7 @@ impl MoveService {
         let authorize = || caller.authorize_cluster(Operation::Alter);
         let broker = authorize().and(broker)?;
         let proposal = proposal::retire_broker(RetireBroker { broker, retiring });
-        let index = self.apply(caller, authorize, proposal, within).await?;
-        tracing::info!(%caller, %broker, retiring, "changed whether a broker is retiring");
-        Ok(index)
+        self.apply(caller, authorize, proposal, within).await
     }
 
     /// Removes a broker that is down and that nothing needs, and waits until it is gone.
@@ -105,12 +103,8 @@ impl MoveService {
             let text = format!("the voters cannot change, because broker {id} {why}");
             return Err(Refusal::new(ErrorCode::InvalidRequest, text).with_advice(advice));
         }
-        let index = self
-            .apply(caller, authorize, proposal::set_voters(chosen), within)
-            .await?;
-        let voters: Vec<_> = named.iter().map(|id| id.get()).collect();
-        tracing::info!(%caller, ?voters, "chose the metadata voters");
-        Ok(index)
+        self.apply(caller, authorize, proposal::set_voters(chosen), within)
+            .await
     }
 }
 

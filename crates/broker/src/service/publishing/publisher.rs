@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use tidelog_cluster::ids::BrokerIncarnation;
 use tidelog_cluster::queue::QueueImage;
-use tidelog_cluster::route::{Origin, Origin, Route};
+use tidelog_cluster::route::{Origin, Route};
 use tidelog_cluster::routing::MemoryQueueId;
 use tidelog_fair::{Limit, Party, Pool};
 use tidelog_producer::Verdict;

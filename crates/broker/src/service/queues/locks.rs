@@ -7,6 +7,7 @@ use tidelog_types::{GroupId, Refusal};
 
 use super::{PATIENCE, QueueService, authorize_topics};
 use crate::service::access::Operation;
+use crate::service::audit::Deed;
 use crate::service::{Caller, client_id};
 use crate::share::calls::unexpected;
 
@@ -27,6 +28,11 @@ impl QueueService {
         let listed = report.workers.iter().find(|one| one.name == worker);
         let held = listed.map_or(u64::MAX, |one| one.acquired);
         let (request, mut freed) = (Request::FreeLocks(worker.clone()), 0);
+        let line = caller.audit(
+            Deed::new("worker's locks freed")
+                .queue(name)
+                .detail(format!("worker {worker}")),
+        );
         for _ in 0..MAX_STEPS {
             let Reply::Changed(records) = self.decide(queue.id, request.clone()).await? else {
                 return Err(unexpected());
@@ -36,9 +42,7 @@ impl QueueService {
                 break;
             }
         }
-        if freed > 0 {
-            tracing::info!(%caller, queue = name.as_str(), worker = &*worker, records = freed, "worker's locks freed");
-        }
+        line.end_with(freed);
         Ok(freed)
     }
 }

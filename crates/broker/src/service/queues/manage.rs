@@ -242,7 +242,6 @@ impl QueueService {
         self.propose(caller, authorize, proposal::alter_queue(command), deadline)
             .await?;
         let (name, index) = (&queue.name, self.image().index);
-        tracing::info!(%caller, queue = name.as_str(), "queue configs altered");
         // A coordinator that is elected later begins with the change.
         while QueueCoordinators::of(&self.image(), name).is_some() {
             match self.report(queue, SPREAD_WAIT).await {
@@ -483,7 +482,6 @@ impl QueueService {
         self.propose(caller, authorize, proposal, Instant::now() + within)
             .await?;
         self.await_end(queue.id).await;
-        tracing::info!(%caller, queue = name.as_str(), "queue deleted");
         Ok(())
     }
 }

@@ -24,6 +24,7 @@ use super::work::WorkerOptions;
 use super::{Demand, PATIENCE, QueueService, authorize_topics, invalid};
 use crate::service::Caller;
 use crate::service::access::Operation;
+use crate::service::audit::Deed;
 
 /// Maximum size of the records in one step, in bytes.
 const STEP_BYTES: usize = 1024 * 1024;
@@ -88,8 +89,12 @@ impl QueueService {
             updated_ms: 0,
             failure: String::new(),
         };
-        self.store_move(caller, &source, &task).await?;
-        tracing::info!(%caller, queue = name.as_str(), records = task.to_move, "move task started");
+        let destination = task
+            .destination
+            .as_ref()
+            .map_or("their own queues", GroupId::as_str);
+        let line = caller.audit(Deed::new("move task started").queue(name).to(destination));
+        line.around(self.store_move(caller, &source, &task)).await?;
         Ok(Mover {
             service: self.clone(),
             caller: caller.clone(),
@@ -110,8 +115,8 @@ impl QueueService {
             return Err(Refusal::new(ErrorCode::ResourceNotFound, text).with_advice("list its tasks"));
         };
         task.state = MoveState::Cancelling;
-        self.store_move(caller, &source, &task).await?;
-        tracing::info!(%caller, queue = name.as_str(), "move task cancelled");
+        let line = caller.audit(Deed::new("move task cancelled").queue(name));
+        line.around(self.store_move(caller, &source, &task)).await?;
         Ok(task.moved)
     }
 

@@ -18,6 +18,7 @@ use super::describe::unanswered;
 use super::{PATIENCE, QueueService, Readable, authorize_topics, invalid, topics_of};
 use crate::service::Caller;
 use crate::service::access::Operation;
+use crate::service::audit::Deed;
 use crate::share::calls::{Read, unexpected};
 
 /// Time for which a purge waits for transactions, and the pause between two looks.
@@ -42,10 +43,11 @@ impl QueueService {
         let ends = readable
             .into_iter()
             .map(|(partition, offsets)| (partition, offsets.end));
+        let line = caller.audit(Deed::new("queue purged").queue(name));
         let Reply::Changed(records) = self.decide(queue.id, Request::Purge(ends.collect())).await? else {
             return Err(unexpected());
         };
-        tracing::info!(%caller, queue = name.as_str(), records, "queue purged");
+        line.end_with(records);
         Ok(records)
     }
 
@@ -57,6 +59,7 @@ impl QueueService {
         self.scan_to_end(&queue).await?;
         let readable = self.purgeable(&self.image(), &queue).await?;
         let ends: Vec<_> = readable.into_iter().map(|(id, log)| (id, log.end)).collect();
+        let line = caller.audit(Deed::new("queue purged").queue(name));
         let mut records = 0;
         for _ in 0..MAX_STEPS {
             let Reply::Changed(step) = self.decide(queue.id, Request::PurgeWaiting(ends.clone())).await?
@@ -68,9 +71,7 @@ impl QueueService {
                 break;
             }
         }
-        if records > 0 {
-            tracing::info!(%caller, queue = name.as_str(), records, "queue purged");
-        }
+        line.end_with(records);
         Ok(records)
     }
 

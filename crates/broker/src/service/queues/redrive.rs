@@ -21,6 +21,7 @@ use super::{Demand, PATIENCE, QueueService, authorize_topics, dead_letter_queue,
 use crate::service::Caller;
 use crate::service::access::Operation;
 use crate::service::access::authorizer::Direction;
+use crate::service::audit::Deed;
 use crate::share::calls::{Read, unexpected};
 use crate::share::dead_letters;
 
@@ -66,6 +67,16 @@ const fn original(letter: &Letter) -> (TopicIdPartition, Offset) {
     (letter.origin.place.partition, letter.origin.offset)
 }
 
+impl Redrive {
+    fn deed(&self, queue: &GroupId) -> Option<Deed> {
+        let message = match self.action {
+            DeadAction::Redrive => "dead records redriven",
+            DeadAction::Discard => "dead records discarded",
+        };
+        (!self.is_preview).then(|| Deed::new(message).queue(queue))
+    }
+}
+
 impl QueueService {
     pub async fn redrive(
         &self,
@@ -109,6 +120,7 @@ impl QueueService {
             held: 0,
             next,
         };
+        let line = caller.audit(request.deed(name));
         match page {
             Page::InQueue(dead) => {
                 let dead = dead.iter().map(|report| (report.partition, report.offset));
@@ -147,13 +159,7 @@ impl QueueService {
                 step.held = chosen - step.changed - step.gone;
             }
         }
-        if step.changed > 0 && !request.is_preview {
-            let what = match request.action {
-                DeadAction::Redrive => "dead records redriven",
-                DeadAction::Discard => "dead records discarded",
-            };
-            tracing::info!(%caller, queue = name.as_str(), records = step.changed, "{what}");
-        }
+        line.end_with(step.changed);
         Ok(step)
     }
 

@@ -24,6 +24,7 @@ use uuid::Uuid;
 use super::manage::{authorize_settings, tolerate};
 use super::{QueueService, invalid};
 use crate::service::access::Operation;
+use crate::service::audit::{Deed, list};
 use crate::service::queue_partitions::width;
 use crate::service::topics::ConfigChanges;
 use crate::service::{Caller, MAX_CHANGE_WAIT, TopicRef};
@@ -231,7 +232,17 @@ impl QueueService {
             self.find_readable(caller, &TopicRef::Id(partition.topic_id))?;
         }
         let starts = self.within_logs(&image, &queue, starts).await?;
-        self.decide(queue.id, Request::SetStart(starts.clone())).await?;
+        let entry = |id: TopicIdPartition, offset| {
+            Some(format!(
+                "{}-{}={offset}",
+                image.topic(id.topic_id)?.name,
+                id.partition
+            ))
+        };
+        let new = starts.iter().filter_map(|(id, start)| entry(*id, start));
+        let line = caller.audit(Deed::new("set a queue's start offsets").queue(name).to(list(new)));
+        line.around(self.decide(queue.id, Request::SetStart(starts.clone())))
+            .await?;
         // A start that moved back needs records that retention was allowed to delete (Q12).
         let leaders = self.shared.dispatcher.leaders();
         let mut pacer = Pacer::start();
@@ -242,7 +253,6 @@ impl QueueService {
             futures::future::try_join_all(discards).await?;
             pacer.pause().await;
         }
-        tracing::info!(%caller, queue = name.as_str(), partitions = starts.len(), "set a queue's start offsets");
         Ok(())
     }
 
@@ -295,7 +305,6 @@ impl QueueService {
             Instant::now() + MAX_CHANGE_WAIT,
         )
         .await?;
-        tracing::info!(%caller, queue = name.as_str(), topic = %found.name, "deleted a queue's offsets for a topic");
         Ok(found.id)
     }
 }

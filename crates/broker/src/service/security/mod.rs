@@ -13,21 +13,19 @@ use tidelog_cluster::command::AlterSecurity;
 use tidelog_cluster::security::{Digest, Edit, MAX_EDITS, Operation, SecurityImage, Token, User};
 use tidelog_cluster::{MetadataIndex, proposal};
 use tidelog_fair::Cpu;
-use tidelog_metadata::{Authorize, Metadata, ProposeError};
+use tidelog_metadata::{Authorize, Metadata};
 use tidelog_types::{BrokerId, ErrorCode, Refusal, UserName};
 use tokio::time::Instant;
 
 use super::change::MAX_SPREAD_WAIT;
 use crate::clock::WallClock;
 use crate::service::access::authorizer::{Authorizer, RefusedCall, SecurityMode};
-use crate::service::change::refused_proposal;
+use crate::service::audit::Deed;
+use crate::service::change::{refusal_in, refused_proposal};
 use crate::service::login::Login;
 use crate::service::login::credentials::{self, Secret};
 use crate::service::login::derived::is_derived;
 use crate::service::{Caller, DecodeResult, MAX_CHANGE_WAIT};
-
-/// Target of the log lines that record security changes. The log's rate limit exempts it.
-pub const AUDIT_TARGET: &str = "tidelog_broker::audit";
 
 /// Maximum wait for this broker to learn the newest changes.
 const MAX_CATCH_UP_WAIT: Duration = Duration::from_secs(5);
@@ -333,20 +331,19 @@ impl Editor<'_> {
                 caller.check_login()?;
                 caller.authorize_security_change(needs)
             };
+            let before = Arc::clone(&metadata.image().security);
+            let lines: Vec<_> = edits
+                .iter()
+                .map(|edit| caller.audit(deed_of(&before, edit)))
+                .collect();
             let outcome = metadata
                 .propose_authorized(proposal, &caller.party(), (!is_open).then_some(again), within)
                 .await;
-            let verdict = match &outcome {
-                Ok(outcome) if outcome.result.is_ok() => Some("security changed"),
-                Ok(_) | Err(ProposeError::NoLeader(_)) => None,
-                Err(_) => Some("this security change may or may not have been applied"),
-            };
-            if let Some(verdict) = verdict {
-                for edit in &edits {
-                    tracing::info!(target: AUDIT_TARGET, %caller, change = %edit, "{verdict}");
-                }
+            let outcome = outcome.map_err(refused_proposal);
+            for line in lines {
+                line.end(refusal_in(&outcome));
             }
-            let outcome = outcome.map_err(refused_proposal)?;
+            let outcome = outcome?;
             outcome.result.map(|()| outcome.index)
         });
         committing.await.unwrap_or_else(|_| Err(stopping()))
@@ -366,6 +363,15 @@ fn oldest_logins(security: &SecurityImage, user: &UserName, new: Option<Digest>)
         .take(MAX_EDITS / 2)
         .map(|(_, digest)| Edit::RevokeToken(digest))
         .collect()
+}
+
+fn deed_of(before: &SecurityImage, edit: &Edit) -> Deed {
+    let deed = Deed::new("security changed").detail(edit);
+    let Edit::SetRate(user, rate, _) = edit else {
+        return deed;
+    };
+    let old = before.own_quota(user.as_ref()).rate(*rate);
+    deed.from(old.map_or("unset".to_owned(), |bytes| bytes.to_string()))
 }
 
 fn stopping() -> Refusal {

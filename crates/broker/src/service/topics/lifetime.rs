@@ -82,8 +82,6 @@ impl TopicService {
         )
         .await?;
         let restorable_until_ms = outcome.result?;
-        let can_be_restored = restorable_until_ms.is_some();
-        tracing::info!(%caller, topic = %found.name, id = %found.id, can_be_restored, "topic deleted");
         let deleted = DeletedTopic {
             topic_id: found.id,
             restorable_until_ms,
@@ -122,7 +120,6 @@ impl TopicService {
         });
         let outcome = change(&self.metadata, caller, authorize, restore, within).await?;
         let name = outcome.result?;
-        tracing::info!(%caller, topic = %name, id = %topic_id, "topic restored");
         self.until_served(topic_id, outcome.index, began + within).await?;
         Ok((RestoredTopic { topic_id, name }, outcome.index))
     }
@@ -146,7 +143,6 @@ impl TopicService {
         let outcome = change(&self.metadata, caller, authorize, proposal, left).await?;
         drop(turn);
         let partitions = outcome.result?;
-        tracing::info!(%caller, topic = %found.name, partitions, "partitions added");
         self.until_served(found.id, outcome.index, began + within).await?;
         Ok((partitions, outcome.index))
     }

@@ -240,7 +240,6 @@ impl TopicService {
         let authorize = || topic.authorize_again(&found, caller, Operation::AlterConfigs);
         let outcome = change(&self.metadata, caller, authorize, proposal, within).await?;
         outcome.result?;
-        tracing::info!(%caller, topic = %found.name, "topic configs altered");
         Ok(outcome.index)
     }
 

@@ -13,6 +13,7 @@ use tidelog_types::{
 use super::producers::{MAX_WAIT, TransactionService};
 use crate::partition::OpenInLog;
 use crate::service::access::Operation;
+use crate::service::audit::{Deed, list};
 use crate::service::{Caller, TopicRef};
 use crate::transaction::TransactionCoordinators;
 
@@ -123,8 +124,8 @@ impl TransactionService {
     /// Aborts an id's open transaction, as its timeout would.
     pub async fn abort(&self, caller: &Caller, id: &TransactionalId) -> Result<(), Refusal> {
         caller.authorize_transaction(Operation::Write, id)?;
-        self.ask(id, Request::Abort).await?;
-        tracing::info!(%caller, transactional_id = %Printable(id.as_str()), "transaction aborted by an operator");
+        let deed = Deed::new("transaction aborted by an operator").detail(Printable(id.as_str()));
+        caller.audit(deed).around(self.ask(id, Request::Abort)).await?;
         Ok(())
     }
 
@@ -161,12 +162,12 @@ impl TransactionService {
             return Err(Refusal::new(ErrorCode::InvalidTxnState, text)
                 .with_advice("abort a transaction that its coordinator knows by its transactional id"));
         }
-        for open in &found {
-            self.hanging.abort(open).await?;
-        }
         let aborted = self.named(&caller, &found);
-        for one in &aborted {
-            tracing::info!(%caller, partition = %one.partition, offset = %one.first_offset, "hanging transaction aborted");
+        for open in &found {
+            let place = self.named(&caller, std::slice::from_ref(open)).into_iter();
+            let place = place.map(|one| format!("{} from offset {}", one.partition, one.first_offset));
+            let line = caller.audit(Deed::new("hanging transaction aborted").detail(list(place)));
+            line.around(self.hanging.abort(open)).await?;
         }
         Ok(aborted)
     }
