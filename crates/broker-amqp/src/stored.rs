@@ -250,12 +250,25 @@ async fn acknowledge(client: &Arc<Client>, all: Outcomes) -> (Outcomes, Failures
     let (own, is_quick) = (Arc::clone(client), all.len() <= QUICK_ACKNOWLEDGEMENTS);
     let work = async move {
         let failures = own.queues.acknowledge_all(&own.caller, &all).await;
+        let denied = failures.iter().filter(|(_, error)| is_denial(error));
+        let denied: Vec<_> = denied.map(|(at, _)| all[*at as usize].0).collect();
+        if !denied.is_empty() {
+            Box::pin(own.queues.take_back(&own.caller, denied)).await;
+        }
         (all, failures)
     };
     if is_quick {
         return work.await;
     }
     client.resources.cpu.run(&client.caller.party(), work).await
+}
+
+const fn is_denial(error: &Refusal) -> bool {
+    use ErrorCode::{ClusterAuthorizationFailed, GroupAuthorizationFailed, TopicAuthorizationFailed};
+    matches!(
+        error.code,
+        ClusterAuthorizationFailed | GroupAuthorizationFailed | TopicAuthorizationFailed
+    )
 }
 
 const fn is_stale(error: &Refusal) -> bool {

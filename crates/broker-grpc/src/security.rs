@@ -46,6 +46,7 @@ impl SecurityApi {
             lagging_brokers: result.receipt.lagging.iter().map(|broker| broker.get()).collect(),
             unknown_users: result.unknown_users.iter().map(ToString::to_string).collect(),
             metadata_index: result.receipt.index.0,
+            warnings: result.warnings,
         })
     }
 

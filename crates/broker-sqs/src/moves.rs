@@ -1,7 +1,9 @@
 //! The actions on tasks that move messages out of a dead-letter queue.
 
+use tidelog_broker::service::access::Operation;
 use tidelog_cluster::queue::{MoveState, MoveTask};
 use tidelog_sqs::{Error, ErrorKind, Response, response};
+use tidelog_types::GroupId;
 
 use crate::call::{Call, Queue};
 use crate::errors::refused;
@@ -64,6 +66,12 @@ pub(crate) fn list(call: &Call<'_>, source: &str, max_results: u32) -> Result<Re
         call.find_named(source, ErrorKind::ResourceNotFound)?,
         call.queues().now_ms(),
     );
+    let may_know = |queue: &GroupId| call.caller.may_on_group(Operation::Describe, queue);
+    let knows_sources = call
+        .queues()
+        .image()
+        .dead_letter_sources(source.name().as_str())
+        .all(|queue| may_know(&queue.name));
     let describe = |task: MoveTask| response::MoveTask {
         handle: (task.state == MoveState::Running).then(|| handle(&source, task.id)),
         status: match task.state {
@@ -74,11 +82,21 @@ pub(crate) fn list(call: &Call<'_>, source: &str, max_results: u32) -> Result<Re
             MoveState::Failed => "FAILED",
         },
         source_arn: call.arn(source.name().as_str()),
-        destination_arn: task.destination.map(|queue| call.arn(queue.as_str())),
+        failure: match task.failure {
+            why if why.is_empty() => None,
+            why if knows_sources && task.destination.iter().all(may_know) => Some(why),
+            _ => Some(
+                "the reason may name a queue that you cannot describe; the broker's log has it".to_owned(),
+            ),
+        },
+        destination_arn: task
+            .destination
+            .filter(may_know)
+            .map(|queue| call.arn(queue.as_str())),
         max_per_second: task.max_per_second,
         moved: task.moved,
         to_move: task.to_move,
-        failure: Some(task.failure).filter(|why| !why.is_empty()),
+
         started_ms: task.started_ms as u64,
     };
     let newest = source.own.extras.moves.iter().rev().take(max_results as usize);

@@ -44,7 +44,14 @@ impl Draft {
 
     pub(crate) fn set(&mut self, entry: Entry, creator: Option<UserName>) {
         let index = self.image.index;
-        self.extend(vec![Change::RoutingSet(entry, Stamp { index, creator })]);
+        self.extend(vec![Change::RoutingSet(
+            entry,
+            Stamp {
+                index,
+                creator,
+                subscriber: None,
+            },
+        )]);
     }
 
     /// Returns false if the entry was missing.

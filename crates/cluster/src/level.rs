@@ -215,6 +215,9 @@ fn required_level(command: &Command) -> Option<(FeatureLevel, String)> {
             return Some((FOURTH, "a transaction".to_owned()));
         }
         Command::EndQueues(_) => return Some((SIXTH, "a queue that outlasts its deletion".to_owned())),
+        Command::AlterRouting(alter) if alter.edits.iter().any(|one| one.subscriber.is_some()) => {
+            return Some((SIXTH, "a binding that a deny stops".to_owned()));
+        }
         Command::AlterRouting(alter)
             if alter
                 .edits

@@ -98,6 +98,7 @@ pub mod sick;
 pub mod slow;
 pub mod spread;
 pub mod stall;
+pub mod subscription;
 #[cfg(test)]
 mod testing;
 pub mod upkeep;

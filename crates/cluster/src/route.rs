@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use tidelog_types::{ErrorCode, QueueId, Refusal};
+use tidelog_types::{ErrorCode, QueueId, Refusal, UserName};
 
 use crate::image::{ClusterImage, TopicImage};
 use crate::queue::QueueImage;
@@ -16,6 +16,7 @@ use crate::routing::{
     Arguments, Binding, DeadLetterExchange, Destination, ExchangeKind, ExchangeName, MAX_NAME_BYTES,
     MemoryQueueId, Table, Vhost, header_steps, pattern_steps, topic_of,
 };
+use crate::subscription::stopped_for;
 
 /// Maximum number of topics for one message.
 pub const MAX_STORED_TARGETS: usize = 1000;
@@ -117,6 +118,8 @@ pub enum Need<'a> {
     Name(&'a str),
     /// Write on a topic whose name the publisher may not know.
     Topic(&'a TopicImage),
+    /// That no rule applies to this subscriber, whose binding is denied. Otherwise it is skipped.
+    Exemption(&'a UserName),
 }
 
 /// Refuses a publisher that lacks a right.
@@ -139,8 +142,8 @@ pub fn route(
     rights: Rights<'_>,
 ) -> Result<Route, Refusal> {
     if envelope.exchange.is_empty() {
-        let mut walk = Walk::new(image, envelope, origin);
-        walk.visit_default(vhost, rights)?;
+        let mut walk = Walk::new(image, envelope, origin, rights);
+        walk.visit_default(vhost)?;
         return walk.finish();
     }
     let first = vhost.exchange(envelope.exchange);
@@ -150,11 +153,11 @@ pub fn route(
             check_entry(image, vhost, &first)?;
         }
     }
-    let (mut walk, mut visited) = (Walk::new(image, envelope, origin), BTreeSet::new());
-    walk.visit(&first, vhost, rights)?;
+    let (mut walk, mut visited) = (Walk::new(image, envelope, origin, rights), BTreeSet::new());
+    walk.visit(&first, vhost)?;
     while let Some(next) = walk.exchanges.pop() {
         if *next != first && visited.insert(next) {
-            walk.visit(next, vhost, rights)?;
+            walk.visit(next, vhost)?;
         }
     }
     walk.finish()
@@ -239,6 +242,7 @@ pub fn find_queue(
 }
 
 struct Walk<'a> {
+    rights: Rights<'a>,
     image: &'a ClusterImage,
     envelope: Envelope<'a>,
     headers: Option<Arguments>,
@@ -252,8 +256,9 @@ struct Walk<'a> {
 }
 
 impl<'a> Walk<'a> {
-    fn new(image: &'a ClusterImage, envelope: Envelope<'a>, origin: Origin) -> Self {
+    fn new(image: &'a ClusterImage, envelope: Envelope<'a>, origin: Origin, rights: Rights<'a>) -> Self {
         Self {
+            rights,
             image,
             envelope,
             headers: None,
@@ -267,11 +272,11 @@ impl<'a> Walk<'a> {
         }
     }
 
-    fn visit_default(&mut self, vhost: &Vhost, rights: Rights<'_>) -> Result<(), Refusal> {
+    fn visit_default(&mut self, vhost: &Vhost) -> Result<(), Refusal> {
         let image = self.image;
         for key in self.envelope.keys {
             self.spend(QUEUE_STEPS)?;
-            match find_queue(image, vhost, key, rights)? {
+            match find_queue(image, vhost, key, self.rights)? {
                 Some(Destination::Queue(id)) => {
                     let target = image.queues.get(&id).map(|queue| StoredTarget::of(image, queue));
                     self.route.stored.extend(target.transpose()?);
@@ -283,9 +288,9 @@ impl<'a> Walk<'a> {
         Ok(())
     }
 
-    fn visit(&mut self, name: &ExchangeName, vhost: &Vhost, rights: Rights<'_>) -> Result<(), Refusal> {
+    fn visit(&mut self, name: &ExchangeName, vhost: &Vhost) -> Result<(), Refusal> {
         if name.is_default() {
-            return self.visit_default(vhost, rights);
+            return self.visit_default(vhost);
         }
         self.spend(1)?;
         let image = self.image;
@@ -347,6 +352,11 @@ impl<'a> Walk<'a> {
     fn follow(&mut self, bindings: impl IntoIterator<Item = &'a Arc<Binding>>) -> Result<(), Refusal> {
         for binding in bindings {
             self.spend(1)?;
+            if stopped_for(self.image, binding)
+                .is_some_and(|user| (self.rights)(Need::Exemption(user)).is_err())
+            {
+                continue;
+            }
             self.has_match = true;
             match &binding.destination {
                 Destination::Queue(id) => self.queues.push(*id),

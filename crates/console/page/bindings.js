@@ -7,7 +7,11 @@ import { table } from './table.js';
 
 /** @typedef {Record<string, unknown>} Arguments */
 /** @typedef {{type: string, name: string | null, broker?: number}} Destination */
-/** @typedef {{source: string, destination: Destination, key: string, arguments: Arguments}} Binding */
+/**
+ * @typedef {{
+ *   source: string, destination: Destination, key: string, arguments: Arguments, stopped: boolean,
+ * }} Binding
+ */
 /** @typedef {{bindings: Binding[], next: string | null}} BindingPage */
 
 /** @type {(destination: Destination) => unknown} */
@@ -31,7 +35,7 @@ export const argumentLines = (all) =>
 export const bindingTable = (bindings, heading, end) => {
   /** @type {(binding: Binding) => unknown[]} */
   const row = (one) => [
-    end(one),
+    [end(one), one.stopped && h('div', { class: 'warn' }, 'stopped by a deny')],
     one.key ? h('span', { class: 'mono stored' }, one.key) : quiet('empty'),
     argumentLines(one.arguments),
   ];

@@ -47,8 +47,17 @@ impl Session {
             yields: false,
         };
         let id = self.add_consumer(number, consume, Source::Stored(Box::new(feed)))?;
-        let ended = async move { drop(end.wait_for(|state| *state == ConsumerState::Ended).await) };
-        self.spawn(ended, move |session, ()| session.dismiss(id));
+        let denial = worker.denial();
+        let ended = async move {
+            tokio::select! {
+                _ = end.wait_for(|state| *state == ConsumerState::Ended) => None,
+                refusal = denial => Some(refusal),
+            }
+        };
+        self.spawn(ended, move |session, refusal| match refusal {
+            Some(refusal) => session.lose_feed(number, id, refusal),
+            None => session.dismiss(id),
+        });
         if queue.has_single_consumer() {
             let active = async move {
                 recall
@@ -68,8 +77,9 @@ impl Session {
     pub(super) fn stop_feed(&mut self, number: u16, feed: Feed) {
         feed.recall.cancel();
         self.owe(number, Duty::Settlement, 2);
-        let is_unwanted =
-            self.client.is_stopping() || (self.end.is_socket_closed && self.client.exchanges.was_paused());
+        let is_unwanted = self.client.is_stopping()
+            || self.channels.get(&number).is_some_and(|own| own.is_evicted)
+            || (self.end.is_socket_closed && self.client.exchanges.was_paused());
         // After an error, the service goes on trying.
         self.spawn(feed.attachment.detach(is_unwanted), move |session, _| {
             session.discharge(number, Duty::Settlement, 1);
@@ -200,6 +210,9 @@ impl Session {
         if refusal.code == ErrorCode::GroupIdNotFound {
             self.dismiss(id);
         } else if self.consumers.contains_key(&id) {
+            if let Ok(channel) = self.channel(number) {
+                channel.is_evicted = true;
+            }
             self.remove_consumer(id);
             self.fail(number, &error_of(refusal), Some(MethodKind::BasicConsume));
         }

@@ -135,6 +135,8 @@ pub(super) struct Channel {
     pub(super) closing: CancellationToken,
     pub(super) error: Option<Close>,
     pub(super) owes_close_ok: bool,
+    /// True if the broker has ended a consumer, so that the channel's durable queues must stay.
+    pub(super) is_evicted: bool,
     pub(super) consumers: HashMap<String, ConsumerId>,
     /// The consumers that wait for the shared prefetch, or for requeues.
     pub(super) starved: Line,

@@ -147,7 +147,9 @@ impl WorkStream {
                     .send_modify(|credit| *credit = credit.saturating_add(request.credit).min(MAX_CREDIT));
             }
         };
+        let denial = worker.denial();
         let close = tokio::select! {
+            refusal = denial => Err(refusal),
             close = reading => close,
             ended = self.deliver(&mut worker) => ended.map(|never| match never {}),
         };

@@ -56,6 +56,8 @@ pub struct SecurityReceipt {
     pub lagging_brokers: Vec<u32>,
     /// Names in new rules or quotas that are not users. They may be misspelt.
     pub unknown_users: Vec<String>,
+    /// Sentences about the bindings that the change stops, or leaves without a right.
+    pub warnings: Vec<String>,
 }
 
 /// The result of creating a user or setting its password.

@@ -219,6 +219,7 @@ fn bind_request(vhost: &str, binding: &ExchangeBinding) -> v1::BindRequest {
     v1::BindRequest {
         vhost: vhost.to_owned(),
         binding: Some(v1::ExchangeBinding {
+            stopped: false,
             source: binding.source.clone(),
             destination: Some(v1::Destination { target: Some(target) }),
             key: binding.key.clone(),
@@ -246,6 +247,7 @@ fn description(message: v1::ExchangeDescription) -> Result<ExchangeDescription> 
 
 fn listed_binding(message: v1::ExchangeBinding) -> Result<ExchangeBinding> {
     Ok(ExchangeBinding {
+        is_stopped: message.stopped,
         source: message.source,
         destination: destination(message.destination.unwrap_or_default())?,
         key: message.key,

@@ -137,6 +137,7 @@ pub(crate) async fn alter(
         receipt: SecurityReceipt {
             lagging_brokers: response.lagging_brokers,
             unknown_users: response.unknown_users,
+            warnings: response.warnings,
         },
         secret,
         token: token.flatten().map(token_from),

@@ -85,7 +85,10 @@ pub(super) fn create(image: &ClusterImage, index: MetadataIndex, create: &Create
     if queue.expires().is_some() {
         changes.push(Change::RoutingSet(
             Entry::LastUse(queue.id),
-            Stamp { index, creator: None },
+            Stamp {
+                index,
+                ..Stamp::default()
+            },
         ));
     }
     changes.push(Change::Queue(Arc::new(queue)));

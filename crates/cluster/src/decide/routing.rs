@@ -15,7 +15,9 @@ use crate::queue::QueueImage;
 use crate::route::{StoredTarget, check_load};
 use crate::routing::{
     AlterRouting, Binding, Consumer, Destination, Edit, EditRequest, Entry, Exchange, ExchangeName, Key,
+    Stamp,
 };
+use crate::subscription::{Status, status};
 
 /// The effect that a valid edit would have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -97,6 +99,7 @@ pub fn check_edit(
     match &request.edit {
         Edit::DeclareExchange(name, exchange) => check.declare_exchange(name, exchange),
         Edit::DeleteExchange { name, if_unused } => check.delete_exchange(name, *if_unused),
+        Edit::Bind(binding) if takes_over(image, request, binding) => Ok(EditEffect::Change),
         Edit::Bind(binding) => {
             stored(Key::Binding(Arc::clone(binding))).map_or_else(|| check.bind(binding), Ok)
         }
@@ -120,12 +123,30 @@ pub fn check_edit(
     }
 }
 
+/// True if a user binds again what its creator may no longer bind, or what is older than feature
+/// level 6. The binding is then that user's.
+fn takes_over(image: &ClusterImage, request: &EditRequest, binding: &Arc<Binding>) -> bool {
+    let Some(stamp) = image.routing.stamp(&Key::Binding(Arc::clone(binding))) else {
+        return false;
+    };
+    request.subscriber.is_some()
+        && (&stamp.creator, &stamp.subscriber) != (&request.user, &request.subscriber)
+        && (stamp.subscriber.is_none() || status(&image.security, binding, stamp) != Status::Allowed)
+}
+
 fn apply(draft: &mut Draft, request: &EditRequest) {
     let user = request.user.clone();
     match request.edit.clone() {
         Edit::DeclareExchange(name, exchange) => draft.set(Entry::Exchange(name, exchange), user),
         Edit::DeleteExchange { name, .. } => draft.delete_exchange(&name),
-        Edit::Bind(binding) => draft.set(Entry::Binding(binding), user),
+        Edit::Bind(binding) => {
+            let stamp = Stamp {
+                index: draft.image.index,
+                creator: user,
+                subscriber: request.subscriber.clone(),
+            };
+            draft.extend(vec![Change::RoutingSet(Entry::Binding(binding), stamp)]);
+        }
         Edit::Unbind(binding) => draft.unbind(vec![binding]),
         Edit::DeleteQueue {
             queue,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tidelog_types::{GroupId, QueueId, UserName};
 
 use super::binding::Binding;
-use super::entry::{Consumer, ConsumerId};
+use super::entry::{Consumer, ConsumerId, Subscriber};
 use super::exchange::Exchange;
 use super::memory_id::MemoryQueueId;
 use super::names::{ExchangeName, MAX_NAME_BYTES, Vhost};
@@ -28,6 +28,8 @@ pub struct EditRequest {
     /// The caller's vhost, for reserved names and refusals. The edit has the cluster's names.
     pub vhost: Vhost,
     pub user: Option<UserName>,
+    /// Set for a binding that a deny for `user` is to stop.
+    pub subscriber: Option<Arc<Subscriber>>,
     pub edit: Edit,
 }
 
@@ -66,6 +68,7 @@ impl EditRequest {
             Edit::Bind(binding) | Edit::Unbind(binding) => binding.size_bytes(),
             _ => 0,
         };
-        4 * MAX_NAME_BYTES + binding
+        let teams = self.subscriber.iter().flat_map(|own| &own.teams);
+        4 * MAX_NAME_BYTES + binding + teams.map(|team| team.as_str().len() + 3).sum::<usize>()
     }
 }

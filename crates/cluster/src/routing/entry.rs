@@ -1,5 +1,6 @@
 //! The stored parts of the routing.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use tidelog_types::{BrokerId, GroupId, QueueId, UserName};
@@ -54,6 +55,15 @@ pub struct Stamp {
     pub index: MetadataIndex,
     /// The user to whose share the entry counts.
     pub creator: Option<UserName>,
+    /// Set for a binding that a deny for its creator stops. From feature level 6.
+    pub subscriber: Option<Arc<Subscriber>>,
+}
+
+/// The facts beside a user's name by which rules matched its request to bind.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Subscriber {
+    pub teams: Vec<UserName>,
+    pub address: Option<IpAddr>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -78,6 +78,10 @@ impl RoutingImage {
         self.table(source).map_or(0, |table| table.count)
     }
 
+    pub fn bindings(&self) -> impl Iterator<Item = (&Arc<Binding>, &Stamp)> {
+        self.bindings.iter()
+    }
+
     /// Returns an exchange's bindings, ordered by key.
     pub fn bindings_from(&self, source: &ExchangeName) -> impl Iterator<Item = &Arc<Binding>> {
         self.table(source).into_iter().flat_map(Table::all)

@@ -32,7 +32,7 @@ pub use dead_letters::DeadLetterExchange;
 pub(crate) use declaration::INSTANT_TTL;
 pub use declaration::{Overflow, QueueDeclaration, QueueOptions};
 pub use edit::{AlterRouting, Edit, EditRequest};
-pub use entry::{Consumer, ConsumerId, ConsumerState, Entry, Key, Stamp};
+pub use entry::{Consumer, ConsumerId, ConsumerState, Entry, Key, Stamp, Subscriber};
 pub use exchange::{Exchange, ExchangeKind};
 pub use image::RoutingImage;
 pub(crate) use load::{header_steps, pattern_steps};

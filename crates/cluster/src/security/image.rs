@@ -29,6 +29,10 @@ pub struct SecurityImage {
 }
 
 impl SecurityImage {
+    pub(crate) fn has_denies(&self) -> bool {
+        self.rules.deny_count > 0
+    }
+
     /// Returns the user with this name.
     pub fn user(&self, name: &UserName) -> Option<&User> {
         self.users.get(name).map(|user| &**user)

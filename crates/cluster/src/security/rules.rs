@@ -22,6 +22,7 @@ pub(super) struct Rules {
     all: OrdSet<Arc<Rule>>,
     by_user: OrdMap<UserName, Arc<ByType>>,
     for_every_user: Arc<ByType>,
+    pub(super) deny_count: usize,
 }
 
 /// Indexed by the position in [`ResourceType::VARIANTS`].
@@ -238,6 +239,9 @@ impl Rules {
 
     /// Adds or removes a rule.
     pub(super) fn set(&mut self, rule: &Rule, present: bool) {
+        if rule.permission == Permission::Deny {
+            self.deny_count = self.deny_count + usize::from(present) - usize::from(self.contains(rule));
+        }
         if present {
             self.all.insert(Arc::new(rule.clone()));
         } else {

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use prost::Message;
 use tidelog_cluster::routing::{
     AlterRouting, Binding, Consumer, ConsumerId, Destination, Edit, EditRequest, Entry, Exchange,
-    ExchangeName, MemoryQueueId, Stamp, Vhost,
+    ExchangeName, MemoryQueueId, Stamp, Subscriber, Vhost,
 };
 use tidelog_cluster::{BrokerIncarnation, Change, MetadataIndex};
 use tidelog_proto::storage::v1 as pb;
@@ -35,6 +35,7 @@ pub(super) fn record_to(entry: &Entry, stamp: &Stamp) -> pb::RoutingRecord {
         }),
     };
     pb::RoutingRecord {
+        subscriber: stamp.subscriber.as_deref().map(subscriber_to),
         index: stamp.index.0,
         creator: stamp.creator.as_ref().map(ToString::to_string),
         entry: Some(entry),
@@ -51,6 +52,7 @@ pub(super) fn record_from(record: pb::RoutingRecord) -> Result<Change, DecodeErr
         Record::Sequence(last) => Entry::Sequence(broker_id(last.broker_id)?, last.number),
     };
     let stamp = Stamp {
+        subscriber: record.subscriber.map(subscriber_from).transpose()?,
         index: MetadataIndex(record.index),
         creator: creator_from(record.creator)?,
     };
@@ -100,6 +102,22 @@ pub(super) fn expiry_from(
         .collect()
 }
 
+fn subscriber_to(subscriber: &Subscriber) -> pb::SubscriberRecord {
+    pb::SubscriberRecord {
+        teams: subscriber.teams.iter().map(ToString::to_string).collect(),
+        address: subscriber.address.map(|address| address.to_string()),
+    }
+}
+
+fn subscriber_from(record: pb::SubscriberRecord) -> Result<Arc<Subscriber>, DecodeError> {
+    let teams: Result<_, _> = record.teams.iter().map(|team| team.parse()).collect();
+    let address = record.address.map(|address| address.parse()).transpose();
+    Ok(Arc::new(Subscriber {
+        teams: teams.map_err(|_| DecodeError::Field("team of a subscriber"))?,
+        address: address.map_err(|_| DecodeError::Field("address of a subscriber"))?,
+    }))
+}
+
 fn edit_to(request: &EditRequest) -> pb::RoutingEdit {
     let kind = match &request.edit {
         Edit::DeclareExchange(name, exchange) => Kind::DeclareExchange(exchange_to(name, exchange)),
@@ -126,6 +144,7 @@ fn edit_to(request: &EditRequest) -> pb::RoutingEdit {
         Edit::Touch(queue) => Kind::Touch(queue_to(*queue)),
     };
     pb::RoutingEdit {
+        subscriber: request.subscriber.as_deref().map(subscriber_to),
         vhost: request.vhost.as_str().to_owned(),
         user: request.user.as_ref().map(ToString::to_string),
         kind: Some(kind),
@@ -154,6 +173,7 @@ fn edit_from(message: pb::RoutingEdit) -> Result<EditRequest, DecodeError> {
         Kind::Touch(queue) => Edit::Touch(queue_from(&queue)?),
     };
     Ok(EditRequest {
+        subscriber: message.subscriber.map(subscriber_from).transpose()?,
         vhost: Vhost::new(&message.vhost),
         user: creator_from(message.user)?,
         edit,

@@ -147,7 +147,13 @@ fn new_coordinator_lets_nothing_expire_until_its_consumer_is_full_or_late() {
         let entry = Entry::Consumer(ConsumerId { owner, number: 1 }, consumer);
         image.replay(
             index,
-            &[Change::RoutingSet(entry, Stamp { index, creator: None })],
+            &[Change::RoutingSet(
+                entry,
+                Stamp {
+                    index,
+                    ..Stamp::default()
+                },
+            )],
         );
         rig.follow(image.into());
         rig.fail_over(0);

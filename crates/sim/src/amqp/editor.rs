@@ -174,6 +174,7 @@ pub(super) fn propose(command: Command, view: &View, context: &mut Context) -> u
 
 fn request(edit: Edit) -> EditRequest {
     EditRequest {
+        subscriber: None,
         vhost: Vhost::default(),
         user: None,
         edit,

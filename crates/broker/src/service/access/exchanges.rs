@@ -3,12 +3,16 @@
 use std::sync::Arc;
 
 use tidelog_cluster::route::{self, Need};
-use tidelog_cluster::routing::{DeadLetterExchange, ExchangeName};
+use tidelog_cluster::routing::{DeadLetterExchange, ExchangeName, Key, Subscriber};
 use tidelog_cluster::security::Operation;
-use tidelog_types::Refusal;
+use tidelog_cluster::{ClusterImage, level};
+use tidelog_types::{ErrorCode, Refusal, UserName};
 
-use super::authorizer::Right;
+use super::authorizer::{Right, SecurityMode};
 use super::caller::Caller;
+
+/// Maximum number of teams that a binding keeps.
+const MAX_TEAMS: usize = 32;
 
 impl Caller {
     pub(in crate::service) fn authorize_exchange(
@@ -28,7 +32,41 @@ impl Caller {
             Need::Login => self.authorize_any_user(),
             Need::Name(name) => self.authorize_topic_name(Operation::Write, name),
             Need::Topic(topic) => self.authorize_by_id(Operation::Write, topic),
+            Need::Exemption(user) if self.applies_rules_to(user) => Err(Refusal::new(
+                ErrorCode::TopicAuthorizationFailed,
+                "the binding is denied",
+            )),
+            Need::Exemption(_) => Ok(()),
         }
+    }
+
+    /// True if this caller's broker holds a user to the rules.
+    pub(in crate::service) fn applies_rules_to(&self, user: &UserName) -> bool {
+        let authorizer = self.listener.authorizer.as_ref();
+        authorizer.is_some_and(|own| own.settings.mode == SecurityMode::Secure && !own.is_above_rules(user))
+    }
+
+    /// Returns what a new binding keeps about its creator. The teams that have rules come first.
+    pub(in crate::service) fn as_subscriber(&self, image: &ClusterImage) -> Option<Arc<Subscriber>> {
+        self.user().filter(|_| image.feature_level >= level::SIXTH)?;
+        let mut teams = self.principal.teams().names().to_vec();
+        teams.sort_by_key(|team| !image.security.has_rules_of(team));
+        teams.truncate(MAX_TEAMS);
+        teams.shrink_to_fit();
+        Some(Arc::new(Subscriber {
+            teams,
+            address: self.address,
+        }))
+    }
+
+    /// True if the caller may see and remove all bindings of an exchange: it may alter the
+    /// exchange, or has created it and may still publish. A built-in one belongs to all.
+    pub(in crate::service) fn owns_exchange(&self, image: &ClusterImage, name: &ExchangeName) -> bool {
+        let may = |operation| self.is_allowed(Right::Topic(operation, name.as_str()));
+        let stamp = image.routing.stamp(&Key::Exchange(name.clone()));
+        stamp.is_some_and(|own| {
+            may(Operation::Alter) || (own.creator.as_ref() == self.user() && may(Operation::Write))
+        })
     }
 
     /// Refuses a dead-letter exchange to which the caller may not publish.

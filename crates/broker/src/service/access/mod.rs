@@ -50,6 +50,31 @@ impl Caller {
         }
     }
 
+    /// Returns this caller for a step that another right covers, or that only undoes its own.
+    pub(super) fn without_checks(&self) -> Self {
+        Self {
+            principal: Principal::Broker,
+            ..self.clone()
+        }
+    }
+
+    /// Waits until a change of the rules makes `check` fail.
+    pub(super) async fn denial(&self, check: impl Fn() -> Result<(), Refusal>) -> Refusal {
+        if let Some(authorizer) = self.listener.authorizer.as_ref().filter(|_| self.is_restricted()) {
+            let mut images = authorizer.images.clone();
+            loop {
+                images.mark_unchanged();
+                if let Err(refusal) = check() {
+                    return refusal;
+                }
+                if images.changed().await.is_err() {
+                    break;
+                }
+            }
+        }
+        std::future::pending().await
+    }
+
     /// Refuses an operation that the caller may not perform on `topic`, with
     /// TOPIC_AUTHORIZATION_FAILED. For an internal topic, the error may be INVALID_TOPIC_EXCEPTION.
     pub(super) fn authorize(&self, operation: Operation, topic: &TopicName) -> Result<(), Refusal> {

@@ -113,7 +113,7 @@ impl Attachment {
     }
 
     /// Like a drop, but waits for the result. Every broker then knows if the queue is deleted.
-    /// `is_unwanted` is true if the consumer ends because its broker stops or stood still.
+    /// `is_unwanted` is true if its broker, and not its client, has ended the consumer.
     pub async fn detach(mut self, is_unwanted: bool) -> Result<(), Refusal> {
         if !self.begin_detach() {
             return Ok(());

@@ -105,6 +105,7 @@ impl Committer {
     pub(super) fn owe(&self, edit: Edit) -> Commit {
         self.send(
             EditRequest {
+                subscriber: None,
                 vhost: Vhost::default(),
                 user: None,
                 edit,

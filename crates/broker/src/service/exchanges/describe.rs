@@ -9,6 +9,7 @@ use tidelog_cluster::routing::{
     Arguments, Binding, Consumer, ConsumerState, Destination, Exchange, ExchangeName, Key, QueueDeclaration,
     QueueOptions, Vhost,
 };
+use tidelog_cluster::subscription::stopped_for;
 use tidelog_types::limits::MAX_PAGE_SIZE;
 use tidelog_types::{BrokerId, GroupId, Refusal, UserName};
 
@@ -43,6 +44,8 @@ pub struct BindingDescription {
     pub key: Arc<str>,
     pub arguments: Arguments,
     pub creator: Option<UserName>,
+    /// True while a deny for its creator keeps messages from it.
+    pub is_stopped: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -178,7 +181,10 @@ impl ExchangeService {
             self.describe(caller, vhost, envelope.exchange)?;
         }
         let image = self.current_image()?;
-        let route = route::route(&image, vhost, envelope, Origin::DeadLetter, &|_| Ok(()))?;
+        let publisher = caller.without_checks();
+        let route = route::route(&image, vhost, envelope, Origin::DeadLetter, &|need| {
+            publisher.authorize_publish(need)
+        })?;
         let stored = route
             .stored
             .iter()
@@ -221,7 +227,12 @@ fn exchange(caller: &Caller, image: &ClusterImage, name: &ExchangeName) -> Optio
 }
 
 fn binding(caller: &Caller, image: &ClusterImage, binding: &Arc<Binding>) -> Option<BindingDescription> {
-    let destination = recipient(caller, image, &binding.destination)?;
+    let destination = recipient(caller, image, &binding.destination).or_else(|| {
+        let owner = caller
+            .owns_exchange(image, &binding.source)
+            .then(|| caller.without_checks())?;
+        recipient(&owner, image, &binding.destination)
+    })?;
     caller
         .may_describe_exchange(&binding.source)
         .then(|| BindingDescription {
@@ -230,6 +241,7 @@ fn binding(caller: &Caller, image: &ClusterImage, binding: &Arc<Binding>) -> Opt
             key: Arc::clone(&binding.key),
             arguments: binding.arguments.clone(),
             creator: creator(image, &Key::Binding(Arc::clone(binding))),
+            is_stopped: stopped_for(image, binding).is_some_and(|user| caller.applies_rules_to(user)),
         })
 }
 

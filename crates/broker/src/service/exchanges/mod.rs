@@ -251,6 +251,7 @@ impl ExchangeService {
 
 fn request(caller: &Caller, vhost: &Vhost, edit: Edit) -> EditRequest {
     EditRequest {
+        subscriber: None,
         vhost: vhost.clone(),
         user: caller.user().cloned(),
         edit,

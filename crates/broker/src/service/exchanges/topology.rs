@@ -2,13 +2,13 @@
 //!
 //! A binding or an alternate exchange needs read on its source and write on its destination. As in
 //! RabbitMQ, it stays when its creator loses those rights: otherwise messages would vanish. Only a
-//! memory queue, which nobody else reads, ends with its creator's right to read.
+//! deny stops it, and a memory queue ends with its creator's right to read.
 
 use std::sync::Arc;
 
 use tidelog_cluster::ClusterImage;
 use tidelog_cluster::route::find_queue;
-use tidelog_cluster::routing::{Arguments, Binding, Destination, Edit, Exchange, Vhost};
+use tidelog_cluster::routing::{Arguments, Binding, Destination, Edit, EditRequest, Exchange, Vhost};
 use tidelog_types::Refusal;
 
 use super::claim::Claim;
@@ -131,14 +131,13 @@ impl ExchangeService {
         if let BindingTarget::Memory(claim) = target {
             claim.note_binding();
         }
-        let bound = self
-            .edit(
-                caller,
-                &image,
-                request(caller, vhost, Edit::Bind(binding)),
-                rights,
-            )
-            .await;
+        let edit = EditRequest {
+            subscriber: caller
+                .as_subscriber(&image)
+                .filter(|_| !matches!(target, BindingTarget::Memory(_))),
+            ..request(caller, vhost, Edit::Bind(binding))
+        };
+        let bound = self.edit(caller, &image, edit, rights).await;
         if let BindingTarget::Memory(claim) = target {
             claim.note_bound(&image.security);
         }
@@ -153,9 +152,23 @@ impl ExchangeService {
         binding: BindingRequest<'_>,
     ) -> Result<(), Refusal> {
         let image = self.current_image()?;
-        let Some((binding, rights)) = resolve(caller, &image, vhost, binding)? else {
+        let source = vhost.exchange(binding.source);
+        // An exchange's owner needs no right on its subscribers' queues.
+        let unchecked = caller
+            .owns_exchange(&image, &source)
+            .then(|| caller.without_checks());
+        let Some((binding, usual)) = resolve(unchecked.as_ref().unwrap_or(caller), &image, vhost, binding)?
+        else {
             return Ok(());
         };
+        let known = Arc::clone(&image);
+        let rights: RightsCheck = Box::new(move |caller: &Caller| {
+            if caller.owns_exchange(&known, &source) {
+                Ok(())
+            } else {
+                usual(caller)
+            }
+        });
         self.edit(
             caller,
             &image,

@@ -82,6 +82,20 @@ impl QueueService {
         failures
     }
 
+    /// Releases records that this broker has delivered to a caller which has lost its right.
+    pub async fn take_back(&self, caller: &Caller, receipts: Vec<Receipt>) {
+        let release = Outcome::Release {
+            delay: Some(Duration::ZERO),
+            reason: None,
+        };
+        let all: Vec<_> = receipts
+            .into_iter()
+            .map(|receipt| (receipt, release.clone()))
+            .collect();
+        // If this fails, their locks run out.
+        self.acknowledge_all(&caller.without_checks(), &all).await;
+    }
+
     /// One lost lock fails its whole run, whose records are then tried one by one.
     async fn acknowledge_runs(
         &self,

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use tidelog_cluster::image::ClusterImage;
 use tidelog_cluster::queue::QueueImage;
 use tidelog_fair::Lease;
@@ -237,6 +238,22 @@ impl Worker {
 
     pub const fn session(&self) -> SessionId {
         self.session.id()
+    }
+
+    /// Returns a wait that ends once the worker has lost a right, even while it asks for nothing.
+    pub fn denial(&self) -> BoxFuture<'static, Refusal> {
+        let (service, caller, id) = (self.service.clone(), self.caller.clone(), self.queue.0);
+        Box::pin(async move {
+            let check = || {
+                let image = service.image();
+                let Some(queue) = image.live_queue(id) else {
+                    return Ok(());
+                };
+                caller.authorize_group(Operation::Read, &queue.name)?;
+                authorize_topics(&caller, Operation::Read, &image, queue)
+            };
+            caller.denial(check).await
+        })
     }
 
     /// Makes the worker a consumer, from its next request on.

@@ -3,6 +3,7 @@
 //! This works in every security mode, so that an open cluster can be prepared. The module
 //! [`requests`] turns an operator's requests into edits of the metadata.
 
+mod bindings;
 pub mod requests;
 pub mod rights;
 
@@ -259,6 +260,11 @@ impl Editor<'_> {
         self.service.cpu.run(&self.caller.party(), hashing).await
     }
 
+    /// Names the bindings that the changes since `before` concern.
+    pub(super) async fn warnings(&self, before: &SecurityImage) -> Vec<String> {
+        bindings::warnings(self.caller, before, &self.service.metadata.image()).await
+    }
+
     /// Applies all edits or none, and waits for the other brokers.
     pub(super) async fn apply(&self, edits: Vec<Edit>, deadline: Instant) -> Result<Receipt, Refusal> {
         let index = self.commit(edits, deadline).await?;
@@ -291,7 +297,7 @@ impl Editor<'_> {
                 Ok(())
             }));
         }
-        let mut last_index = None;
+        let (before, mut last_index) = (self.current(), None);
         for (positions, edits) in batches {
             let result = if validate_only {
                 self.dry_run(edits)
@@ -307,6 +313,7 @@ impl Editor<'_> {
         }
         if let Some(index) = last_index {
             self.service.spread(index).await;
+            self.warnings(&before).await;
         }
         results
     }

@@ -81,6 +81,8 @@ pub struct AlterResult {
     pub secrets: Vec<IssuedSecret>,
     /// Names in new rules or quotas under which no user can log in.
     pub unknown_users: BTreeSet<UserName>,
+    /// Sentences about the bindings that the change concerns.
+    pub warnings: Vec<String>,
 }
 
 /// Applies all requests or none. With `ignore_missing`, removing a missing entry is no error.
@@ -123,6 +125,7 @@ pub async fn alter(
         receipt,
         secrets: plan.secrets,
         unknown_users,
+        warnings: editor.warnings(&current).await,
     })
 }
 

@@ -63,6 +63,9 @@ pub(super) fn warn(receipt: &SecurityReceipt) {
              catches up"
         );
     }
+    for warning in &receipt.warnings {
+        crate::report!("warning: {warning}");
+    }
     for user in &receipt.unknown_users {
         if UserName::local(user).is_ok() {
             crate::report!(

@@ -33,6 +33,7 @@ pub(super) fn binding(source: &str, key: &str, destination: Destination) -> Bind
 
 fn request(edit: Edit) -> EditRequest {
     EditRequest {
+        subscriber: None,
         vhost: Vhost::default(),
         user: "ada".parse().ok(),
         edit,

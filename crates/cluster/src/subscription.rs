@@ -1,0 +1,59 @@
+//! Finds the bindings that a deny stops. A removed rule or a deleted user stops none, because a
+//! colleague who leaves must not cut off a queue.
+
+use std::sync::Arc;
+
+use tidelog_types::UserName;
+
+use crate::image::ClusterImage;
+use crate::routing::{Binding, Destination, Key, Stamp};
+use crate::security::{Grantee, Operation, Resource, SecurityImage};
+
+/// The status of a binding's creator by the rules.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Status {
+    Allowed,
+    /// No rule allows it any more.
+    Lapsed,
+    Denied,
+}
+
+/// A binding needs read on its source, and write on an exchange that is its destination.
+pub fn status(security: &SecurityImage, binding: &Binding, stamp: &Stamp) -> Status {
+    let Some(user) = &stamp.creator else {
+        return Status::Allowed;
+    };
+    let (teams, address) = stamp
+        .subscriber
+        .as_ref()
+        .map_or((&[][..], None), |own| (&own.teams, own.address));
+    let (grantee, source) = (
+        Grantee {
+            user,
+            teams,
+            has_all: false,
+        },
+        Resource::Topic(binding.source.as_str()),
+    );
+    let is_denied = security.denies(grantee, address, Operation::Read, source)
+        || matches!(&binding.destination, Destination::Exchange(name)
+            if security.denies(grantee, address, Operation::Write, Resource::Topic(name.as_str())));
+    let exists = !user.is_local() || security.user(user).is_some();
+    if is_denied {
+        Status::Denied
+    } else if exists && security.allows(grantee, address, Operation::Read, source) {
+        Status::Allowed
+    } else {
+        Status::Lapsed
+    }
+}
+
+/// Returns the creator of a binding that a deny stops.
+pub fn stopped_for<'a>(image: &'a ClusterImage, binding: &Arc<Binding>) -> Option<&'a UserName> {
+    if !image.security.has_denies() {
+        return None;
+    }
+    let stamp = image.routing.stamp(&Key::Binding(Arc::clone(binding)))?;
+    let is_stopped = stamp.subscriber.is_some() && status(&image.security, binding, stamp) == Status::Denied;
+    stamp.creator.as_ref().filter(|_| is_stopped)
+}
