@@ -7,6 +7,7 @@ pub(crate) mod arguments;
 mod encode;
 
 use tidelog_broker::service::Caller;
+use tidelog_broker::service::exchanges::describe::BindingCursor;
 use tidelog_broker::service::exchanges::{BindingRequest, BindingTarget, ExchangeService, NewExchange};
 use tidelog_cluster::route::Envelope;
 use tidelog_cluster::routing::{Arguments, MAX_NAME_BYTES, QueueDeclaration, Value, Vhost};
@@ -66,13 +67,13 @@ impl ExchangesApi {
         request: v1::ListBindingsRequest,
     ) -> Result<v1::ListBindingsResponse, Refusal> {
         let (vhost, end) = (vhost(&request.vhost)?, request.end);
-        let read = |from: usize| match &end {
+        let read = |from: BindingCursor| match &end {
             Some(End::Exchange(exchange)) => {
-                self.service.bindings_from(caller, &vhost, name(exchange)?, from)
+                self.service.bindings_from(caller, &vhost, name(exchange)?, &from)
             }
             Some(End::Queue(queue)) => {
                 self.service
-                    .bindings_of_queue(caller, &vhost.queue(name(queue)?), from)
+                    .bindings_of_queue(caller, &vhost.queue(name(queue)?), &from)
             }
             None => Err(invalid("the request must name an exchange or a queue")),
         };

@@ -86,6 +86,18 @@ impl<K: Ord + Clone, V: Ord + Clone> Groups<K, V> {
         self.0.range::<_, K>(first..).map(|(key, _)| key)
     }
 
+    pub(crate) fn values_from(&self, first: K) -> impl Iterator<Item = &V> {
+        self.0.range::<_, K>(first..).flat_map(|(_, group)| group)
+    }
+
+    pub(crate) fn of_from<'a>(&'a self, key: &K, first: V) -> impl Iterator<Item = &'a V> + use<'a, K, V> {
+        self.0
+            .get(key)
+            .map(|group| group.range::<_, V>(first..))
+            .into_iter()
+            .flatten()
+    }
+
     pub(crate) fn values(&self) -> impl Iterator<Item = &V> {
         self.0.values().flatten()
     }

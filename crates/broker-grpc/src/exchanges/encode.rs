@@ -1,5 +1,8 @@
 //! Encodes the responses of the Exchanges service.
 
+use std::fmt::Display;
+use std::str::FromStr;
+
 use prost::Message;
 use tidelog_broker::service::exchanges::describe::{
     self, BindingDescription, ConsumerDescription, ExchangeDescription, Recipient,
@@ -15,14 +18,14 @@ use crate::refusals::invalid_token;
 
 /// Returns the requested part of one of the service's pages, and the next token. A token has that
 /// page's position, and the number of its entries that were sent.
-pub(super) fn page<T, M: Message>(
+pub(super) fn page<T, C: Clone + Default + Display + FromStr, M: Message>(
     request: Option<v1::PageRequest>,
-    read: impl FnOnce(usize) -> Result<describe::Page<T, usize>, Refusal>,
+    read: impl FnOnce(C) -> Result<describe::Page<T, C>, Refusal>,
     encode: impl Fn(&T) -> M,
 ) -> Result<(Vec<M>, String), Refusal> {
     let mut page = Page::of(request);
-    let (from, sent) = position(page.token()).ok_or_else(invalid_token)?;
-    let (found, mut entries) = (read(from)?, Vec::new());
+    let (from, sent) = position::<C>(page.token()).ok_or_else(invalid_token)?;
+    let (found, mut entries) = (read(from.clone())?, Vec::new());
     let token = if page.fill(&mut entries, found.entries.iter().skip(sent).map(encode)) {
         format!("{from}.{}", sent + entries.len())
     } else {
@@ -31,11 +34,11 @@ pub(super) fn page<T, M: Message>(
     Ok((entries, token))
 }
 
-fn position(token: &str) -> Option<(usize, usize)> {
+fn position<C: Default + FromStr>(token: &str) -> Option<(C, usize)> {
     if token.is_empty() {
-        return Some((0, 0));
+        return Some((C::default(), 0));
     }
-    let (from, sent) = token.split_once('.')?;
+    let (from, sent) = token.rsplit_once('.')?;
     Some((from.parse().ok()?, sent.parse().ok()?))
 }
 

@@ -11,6 +11,7 @@ use super::exchange::Exchange;
 use super::memory_id::MemoryQueueId;
 use super::names::ExchangeName;
 use super::table::Table;
+use super::value::Arguments;
 use crate::holdings::Holdings;
 use crate::ids::{BrokerIncarnation, MetadataIndex};
 use crate::maps::{Groups, OrdMap, OrdSet, differing_keys, set_member};
@@ -90,6 +91,34 @@ impl RoutingImage {
     /// Returns the bindings that lead to a queue or an exchange, ordered by source.
     pub fn bindings_to(&self, destination: &Destination) -> impl Iterator<Item = &Arc<Binding>> {
         self.by_destination.of(destination)
+    }
+
+    /// Like [`Self::bindings_from`], from this key on.
+    pub fn later_bindings_from(
+        &self,
+        source: &ExchangeName,
+        key: &str,
+    ) -> impl Iterator<Item = &Arc<Binding>> {
+        self.table(source)
+            .map(|table| table.by_key.values_from(key.into()))
+            .into_iter()
+            .flatten()
+    }
+
+    /// Like [`Self::bindings_to`], from this source and key on.
+    pub fn later_bindings_to(
+        &self,
+        destination: &Destination,
+        source: ExchangeName,
+        key: &str,
+    ) -> impl Iterator<Item = &Arc<Binding>> {
+        let first = Binding {
+            source,
+            destination: destination.clone(),
+            key: key.into(),
+            arguments: Arguments::new(),
+        };
+        self.by_destination.of_from(destination, Arc::new(first))
     }
 
     pub fn consumer(&self, id: ConsumerId) -> Option<&Consumer> {

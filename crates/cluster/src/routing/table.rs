@@ -8,7 +8,7 @@ use crate::maps::Groups;
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Table {
-    by_key: Groups<Arc<str>, Arc<Binding>>,
+    pub(super) by_key: Groups<Arc<str>, Arc<Binding>>,
     /// The keys with wildcards, by the words before the first wildcard.
     patterns: Groups<Arc<str>, Arc<str>>,
     pub(super) count: usize,

@@ -1,8 +1,12 @@
 //! Lists for operators. Names are the cluster's, with their vhosts' prefixes. Every list leaves out
 //! what the caller may not describe.
 
+use std::fmt;
+use std::str::FromStr;
 use std::sync::Arc;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use tidelog_cluster::ClusterImage;
 use tidelog_cluster::route::{self, Envelope, Origin};
 use tidelog_cluster::routing::{
@@ -26,6 +30,83 @@ pub struct Page<T, C> {
     /// The cursor of the next page, which may follow an empty one. If it is a position, a change
     /// between two pages can repeat or skip entries.
     pub next: Option<C>,
+}
+
+/// A position among bindings: so many behind the first with this source and key. It names only a
+/// binding that its caller has seen.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct BindingCursor {
+    source: String,
+    key: String,
+    skip: usize,
+}
+
+impl BindingCursor {
+    fn page<'a, T>(
+        &self,
+        all: impl Iterator<Item = &'a Arc<Binding>>,
+        show: impl Fn(&Arc<Binding>) -> Option<T>,
+    ) -> Page<T, Self> {
+        let (mut entries, mut next, mut last) = (Vec::new(), self.clone(), None);
+        // The number of bindings before this one that have its source and key.
+        let mut alike = 0;
+        for (at, one) in all.enumerate() {
+            let own = (&one.source, &one.key);
+            alike = if last.replace(own) == Some(own) {
+                alike + 1
+            } else {
+                0
+            };
+            if at < self.skip {
+                continue;
+            }
+            if at - self.skip == MAX_ENTRIES {
+                return Page {
+                    entries,
+                    next: Some(next),
+                };
+            }
+            if let Some(entry) = show(one) {
+                entries.push(entry);
+                next = Self {
+                    source: one.source.to_string(),
+                    key: one.key.to_string(),
+                    skip: alike,
+                };
+            }
+            next.skip += 1;
+        }
+        Page { entries, next: None }
+    }
+}
+
+impl fmt::Display for BindingCursor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "{}.{}.{}",
+            self.skip,
+            BASE64.encode(&self.source),
+            BASE64.encode(&self.key)
+        )
+    }
+}
+
+impl FromStr for BindingCursor {
+    type Err = ();
+
+    fn from_str(text: &str) -> Result<Self, ()> {
+        let mut parts = text.split('.');
+        let skip = parts.next().ok_or(())?.parse().map_err(drop)?;
+        let mut name = || {
+            String::from_utf8(BASE64.decode(parts.next().unwrap_or_default()).map_err(drop)?).map_err(drop)
+        };
+        Ok(Self {
+            source: name()?,
+            key: name()?,
+            skip,
+        })
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -117,13 +198,15 @@ impl ExchangeService {
         caller: &Caller,
         vhost: &Vhost,
         name: &str,
-        from: usize,
-    ) -> Result<Page<BindingDescription, usize>, Refusal> {
+        from: &BindingCursor,
+    ) -> Result<Page<BindingDescription, BindingCursor>, Refusal> {
         let source = self.describe(caller, vhost, name)?.name;
         let image = self.current_image()?;
-        Ok(page(image.routing.bindings_from(&source), from, |one| {
-            binding(caller, &image, one)
-        }))
+        Ok(
+            from.page(image.routing.later_bindings_from(&source, &from.key), |one| {
+                binding(caller, &image, one)
+            }),
+        )
     }
 
     /// Lists a stored queue's bindings by exchange, from the position `from`.
@@ -131,13 +214,15 @@ impl ExchangeService {
         &self,
         caller: &Caller,
         name: &GroupId,
-        from: usize,
-    ) -> Result<Page<BindingDescription, usize>, Refusal> {
+        from: &BindingCursor,
+    ) -> Result<Page<BindingDescription, BindingCursor>, Refusal> {
         let (image, queue) = self.shared.queues.find(caller, Operation::Describe, name)?;
         let destination = Destination::Queue(queue.id);
-        Ok(page(image.routing.bindings_to(&destination), from, |one| {
-            binding(caller, &image, one)
-        }))
+        let all =
+            image
+                .routing
+                .later_bindings_to(&destination, ExchangeName::new(from.source.clone()), &from.key);
+        Ok(from.page(all, |one| binding(caller, &image, one)))
     }
 
     /// Lists a stored queue's consumers, the oldest first, from the position `from`.
@@ -260,5 +345,33 @@ fn recipient(caller: &Caller, image: &ClusterImage, destination: &Destination) -
         Destination::Exchange(name) => caller
             .may_describe_exchange(name)
             .then(|| Recipient::Exchange(name.clone())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cursor_gives_each_visible_binding_once_and_skips_few() {
+        let binding = |number: usize| {
+            Arc::new(Binding {
+                source: ExchangeName::new("x".to_owned()),
+                destination: Destination::Exchange(ExchangeName::new(number.to_string())),
+                key: format!("k.{:04}", number / 7).into(),
+                arguments: Arguments::new(),
+            })
+        };
+        let all: Vec<_> = (0..3000).map(binding).collect();
+        let show = |one: &Arc<Binding>| (!one.key.ends_with('1')).then(|| Arc::clone(one));
+        let (mut seen, mut next) = (Vec::new(), Some(BindingCursor::default()));
+        while let Some(cursor) = next {
+            let cursor: BindingCursor = cursor.to_string().parse().unwrap();
+            assert!(cursor.skip <= 14 && !cursor.key.ends_with('1'));
+            let page = cursor.page(all.iter().filter(|one| *one.key >= *cursor.key), show);
+            seen.extend(page.entries);
+            next = page.next;
+        }
+        assert_eq!(seen, all.iter().filter_map(show).collect::<Vec<_>>());
     }
 }
