@@ -74,8 +74,13 @@ impl Handshake<'_> {
             Err(error) => return Err(refuse_login(&start, error, capabilities).await),
         };
         if let Some(login) = &login {
-            self.context.usage.logged_in(login);
+            let place = self.context.usage.logged_in(login);
+            place.map_err(|error| ReplyCode::ConnectionForced.because(error.to_string()))?;
         }
+        self.context
+            .usage
+            .visitor()
+            .name(handshake::client_name(start.properties.view()));
         self.send(Method::ConnectionTune(OFFER)).await?;
         let Method::ConnectionTuneOk(choice) = self.receive().await? else {
             return Err(expected("connection.tune-ok"));

@@ -11,6 +11,7 @@ use std::time::Duration;
 use tidelog_broker::service::access::Operation;
 use tidelog_broker::service::bucket::BucketService;
 use tidelog_broker::service::cluster::{ClusterDescription, ClusterService};
+use tidelog_broker::service::connections::ConnectionService;
 use tidelog_broker::service::load::{LoadService, Span};
 use tidelog_broker::service::moves::MoveService;
 use tidelog_broker::service::topics::{
@@ -38,6 +39,7 @@ pub(crate) struct AdminApi {
     moves: MoveService,
     bucket: BucketService,
     load: Arc<LoadService>,
+    connections: Arc<ConnectionService>,
     callers: Callers,
 }
 
@@ -50,6 +52,7 @@ impl AdminApi {
             moves: services.moves.clone(),
             bucket: services.bucket.clone(),
             load: Arc::clone(&services.load),
+            connections: Arc::clone(&services.connections),
             callers,
         }
     }
@@ -483,6 +486,42 @@ impl Admin for AdminApi {
             self.load.shared_limits(&caller),
             self.bucket.describe(&caller).map_err(denied)?,
         )))
+    }
+
+    async fn list_connections(
+        &self,
+        request: Request<v1::ListConnectionsRequest>,
+    ) -> Result<Response<v1::ListConnectionsResponse>, Status> {
+        let (caller, mut page) = (self.callers.of(&request), Page::of(request.into_inner().page));
+        let after = page.token().to_owned();
+        let listed = self.connections.list(&caller, &after).map(|all| {
+            let mut connections = Vec::<v1::ConnectionListing>::new();
+            let has_more = page.fill(&mut connections, all.map(Into::into));
+            let next_token = connections
+                .last()
+                .filter(|_| has_more)
+                .map(|last| last.id.clone())
+                .unwrap_or_default();
+            v1::ListConnectionsResponse {
+                error: None,
+                connections,
+                next_token,
+            }
+        });
+        Ok(respond(listed))
+    }
+
+    async fn close_connections(
+        &self,
+        request: Request<v1::CloseConnectionsRequest>,
+    ) -> Result<Response<v1::CloseConnectionsResponse>, Status> {
+        let closed = self
+            .connections
+            .close(&self.callers.of(&request), &request.get_ref().ids);
+        Ok(respond(closed.map(|closed| v1::CloseConnectionsResponse {
+            error: None,
+            closed,
+        })))
     }
 
     async fn describe_load(

@@ -50,7 +50,7 @@ refusable! {
     MetadataResponse DescribeTopicResponse UpdateFeaturesResponse
     CreateTopicResponse AlterTopicConfigsResponse AddPartitionsResponse
     DeleteTopicResponse RestoreTopicResponse
-    CheckBucketResponse ClaimBucketResponse
+    CheckBucketResponse ClaimBucketResponse ListConnectionsResponse CloseConnectionsResponse
     MovePartitionsResponse SetMoveRateResponse RetireBrokerResponse SetVotersResponse ListPlacementsResponse
     CommitResponse OffsetsResponse ListGroupsResponse
     AlterSecurityResponse ListSecurityResponse RefusedResponse RightsResponse

@@ -159,6 +159,7 @@ impl KafkaProtocol {
         let named = request.client_id.as_deref().unwrap_or_default();
         if *client.caller.client_id != *named {
             Arc::make_mut(&mut client.caller).client_id = client_id(named);
+            client.usage.visitor().name(named);
         }
         if !matches!(
             key,

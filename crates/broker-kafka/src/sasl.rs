@@ -153,12 +153,11 @@ impl Sasl {
         if self.has_tried_certificate || self.mechanism.is_some() || self.origin.certificate.is_none() {
             return;
         }
-        match self.logins.by_certificate(self.attempt()) {
-            Ok(login) => self.set(login),
-            Err(error) if error.is_temporary() => return,
-            Err(_) => {}
-        }
-        self.has_tried_certificate = true;
+        let result = self
+            .logins
+            .by_certificate(self.attempt())
+            .and_then(|login| self.set(login));
+        self.has_tried_certificate = !result.is_err_and(|error| error.is_temporary());
     }
 
     /// Returns the sender of an ordinary request, or the reason for closing the connection.
@@ -337,7 +336,7 @@ impl Sasl {
         self.renew_by = self
             .max_session
             .and_then(|limit| Instant::now().checked_add(limit));
-        self.set(login);
+        self.set(login)?;
         Ok(reply)
     }
 
@@ -361,9 +360,10 @@ impl Sasl {
         limits.min().map(|limit| limit.min(MAX_LIFETIME))
     }
 
-    fn set(&self, login: Login) {
-        self.usage.logged_in(&login);
+    fn set(&self, login: Login) -> Result<(), LoginError> {
+        self.usage.logged_in(&login)?;
         self.login.send_replace(Some(Arc::new(login)));
+        Ok(())
     }
 
     fn attempt(&self) -> Attempt<'_> {

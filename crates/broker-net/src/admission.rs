@@ -11,7 +11,10 @@
 //! 3. If no connection is waiting, an *idle* connection is evicted, that is, one that has made
 //!    requests but has none in flight. For the same reason as in rule 2, the choice is the oldest
 //!    idle connection of the address with the most connections.
-//! 4. If all connections are busy, the new connection is refused.
+//! 4. If all connections are busy, the new connection is refused, unless another address has many
+//!    more. That one then loses its newest.
+//!
+//! Where clients must log in, a few may wait beyond the caps. Their users then decide who stays.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashMap};
@@ -21,6 +24,8 @@ use tidelog_types::Network;
 
 /// Maximum number of addresses searched for an idle connection.
 const MAX_ADDRESSES_SCANNED: usize = 16;
+/// An address gives up a busy connection to one that has this many fewer.
+const LARGE_LEAD: usize = 64;
 
 /// Limits on concurrent connections.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -52,11 +57,22 @@ pub(crate) enum Full {
     Address,
 }
 
+impl Full {
+    pub(crate) const fn setting(self) -> &'static str {
+        match self {
+            Self::All => "listeners.max_connections",
+            Self::Address => "listeners.max_connections_per_address",
+        }
+    }
+}
+
 /// Tracks the connections of one or more listeners that share their caps.
 #[derive(Debug)]
 pub(crate) struct Admission {
     caps: Caps,
     next: u64,
+    /// Number of connections that may wait for their login beyond the caps.
+    pub(crate) lobby: usize,
     /// Source network of each connection.
     open: HashMap<ConnectionId, Network>,
     networks: HashMap<Network, AddressConnections>,
@@ -92,6 +108,7 @@ impl Admission {
         Self {
             caps,
             next: 0,
+            lobby: 0,
             open: HashMap::new(),
             networks: HashMap::new(),
             by_waiting: BTreeSet::new(),
@@ -111,17 +128,26 @@ impl Admission {
         let network = Network::of(address);
         let idle = |held: &AddressConnections| held.served.iter().copied().find(|id| is_idle(*id));
         let held = self.networks.get(&network);
-        let evicted = if let Some(held) = held.filter(|held| held.open() >= self.caps.per_address) {
-            let oldest = held.waiting.first().copied();
-            Some(oldest.or_else(|| idle(held)).ok_or(Full::Address)?)
-        } else if self.open.len() >= self.caps.all || self.waiting >= self.caps.waiting {
-            let oldest = self.by_waiting.last().map(|(_, oldest, _)| oldest.0);
-            let by_open = self.by_open.iter().rev().take(MAX_ADDRESSES_SCANNED);
-            let mut held = by_open.filter_map(|(_, network)| self.networks.get(network));
-            Some(oldest.or_else(|| held.find_map(idle)).ok_or(Full::All)?)
-        } else {
-            None
-        };
+        let evicted =
+            if let Some(held) = held.filter(|held| held.open() >= self.caps.per_address + self.lobby) {
+                let oldest = held.waiting.first().copied();
+                Some(oldest.or_else(|| idle(held)).ok_or(Full::Address)?)
+            } else if self.open.len() >= self.caps.all + self.lobby || self.waiting >= self.caps.waiting {
+                let oldest = self.by_waiting.last().map(|(_, oldest, _)| oldest.0);
+                let own = held.map_or(0, AddressConnections::open);
+                let largest = self.by_open.last().filter(|(count, _)| *count > own + LARGE_LEAD);
+                let busy = || self.networks.get(&largest?.1)?.served.last().copied();
+                let by_open = self.by_open.iter().rev().take(MAX_ADDRESSES_SCANNED);
+                let mut held = by_open.filter_map(|(_, network)| self.networks.get(network));
+                Some(
+                    oldest
+                        .or_else(|| held.find_map(idle))
+                        .or_else(busy)
+                        .ok_or(Full::All)?,
+                )
+            } else {
+                None
+            };
         if let Some(id) = evicted {
             self.remove(id);
         }
@@ -144,6 +170,19 @@ impl Admission {
                 }
             });
         }
+    }
+
+    /// Returns the cap that keeps a waiting connection from being served, and those that fill it.
+    pub(crate) fn rivals(&self, id: ConnectionId) -> Option<(Full, Vec<ConnectionId>)> {
+        let own = self
+            .networks
+            .get(self.open.get(&id)?)
+            .filter(|own| own.waiting.contains(&id))?;
+        if own.served.len() >= self.caps.per_address {
+            return Some((Full::Address, own.served.iter().copied().collect()));
+        }
+        let all = self.networks.values().flat_map(|held| &held.served);
+        (self.open.len() - self.waiting >= self.caps.all).then(|| (Full::All, all.copied().collect()))
     }
 
     /// Removes a closed connection. Does nothing if it was already evicted.
@@ -256,6 +295,20 @@ mod tests {
             Ok((8, Some(7))),
             "it has one that waits"
         );
+    }
+
+    #[test]
+    fn address_with_many_busy_connections_makes_room_for_another() {
+        let mut admission = Admission::new(Caps {
+            all: 100,
+            per_address: 100,
+            waiting: 8,
+        });
+        for id in 0..100 {
+            arrive(&mut admission, host(1)).unwrap();
+            admission.requested(ConnectionId(id));
+        }
+        assert_eq!(arrive(&mut admission, host(2)), Ok((100, Some(99))));
     }
 
     #[test]

@@ -18,6 +18,9 @@ use super::gate::{CloseGuard, Slot};
 use super::sniff::{ListenerHint, SniffedStream};
 use super::usage::Usage;
 
+/// Time for the requests of a connection that an operator closes.
+const DISMISSAL_GRACE: Duration = Duration::from_secs(4);
+
 /// The protocol that a listener serves.
 pub trait Protocol: Send + Sync + 'static {
     /// Serves a client's requests until the connection ends. The future is boxed, so that it is
@@ -72,12 +75,10 @@ impl Connection {
                 shutdown: watchdog.shutdown.clone(),
             })
         };
+        let sniff = |io| SniffedStream::new(io, hint, Arc::clone(usage.visitor()));
         let serving = async {
             let (io, origin) = match &self.encryption {
-                None => (
-                    SniffedStream::new(Stream::plain(io), hint),
-                    Origin::plain(self.remote),
-                ),
+                None => (sniff(Stream::plain(io)), Origin::plain(self.remote)),
                 Some(encryption) => {
                     let accepting =
                         encryption.accept(io, self.remote, self.deadlines.handshake, &self.counts);
@@ -86,9 +87,9 @@ impl Connection {
                         return;
                     };
                     if encryption.refuses(&origin, &self.counts) {
-                        return SniffedStream::new(io, hint).refuse_plain_text().await;
+                        return sniff(io).refuse_plain_text().await;
                     }
-                    (SniffedStream::new(io, hint), origin)
+                    (sniff(io), origin)
                 }
             };
             let origin = Arc::new(origin);
@@ -129,9 +130,15 @@ impl Watchdog<'_> {
     ) -> Option<CloseGuard> {
         let mut timer = pin!(tokio::time::sleep(self.deadlines.first_check()));
         let mut shutdown_at = None;
+        let mut dismissed = pin!(async {
+            self.usage.visitor().dismissal.cancelled().await;
+            self.shutdown.cancel();
+            tokio::time::sleep(DISMISSAL_GRACE).await;
+        });
         loop {
             tokio::select! {
                 () = serving.as_mut() => return None,
+                () = dismissed.as_mut() => return None,
                 gone = &mut evict => return gone.ok(),
                 () = self.stop.cancelled(), if shutdown_at.is_none() => {
                     self.shutdown.cancel();

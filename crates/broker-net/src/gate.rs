@@ -3,21 +3,28 @@
 
 use std::collections::HashMap;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use tidelog_broker::metrics::ConnectionCounts;
+use tidelog_broker::service::connections::Visitor;
+use tidelog_broker::service::login::LoginError;
 use tidelog_fair::{Full as NoRoom, Party, Reading, Resources};
 use tidelog_metadata::peer::STREAM_WINDOW_BYTES;
+use tidelog_types::UserName;
 use tokio::sync::{Semaphore, SemaphorePermit, oneshot};
 
 use super::admission::{Admission, Caps, ConnectionId, Full};
 use super::brake::Brake;
 use super::log_limiter::LogLimiter;
 use super::memory::{self, Holder, Memory, MemoryCaps, Tally};
+use super::places::{self, Occupant};
+
+/// Number of connections that may wait for their login at a full broker.
+const LOBBY: usize = 32;
 
 /// Held by an evicted connection until its socket is closed.
 pub(super) type CloseGuard = oneshot::Sender<()>;
@@ -37,11 +44,26 @@ pub struct Gate {
 }
 
 struct Inner {
+    super_users: Vec<UserName>,
     admission: Admission,
     open: HashMap<ConnectionId, OpenConnection>,
 }
 
 impl Inner {
+    fn occupant(&self, connection: ConnectionId) -> Option<Occupant<ConnectionId>> {
+        let ConnectionLoad {
+            visitor, in_flight, ..
+        } = &*self.open.get(&connection)?.load;
+        Some(Occupant {
+            connection,
+            user: visitor.user.lock().clone(),
+            protocol: visitor.protocol,
+            is_busy: in_flight.load(Ordering::Acquire) > 0,
+            traffic_bytes: visitor.received_bytes.load(Ordering::Relaxed)
+                + visitor.sent_bytes.load(Ordering::Relaxed),
+        })
+    }
+
     fn holdings(&self, memory: Memory) -> Vec<Holder<ConnectionId>> {
         let holders = self
             .open
@@ -66,6 +88,7 @@ struct OpenConnection {
 
 /// Counters of a connection's work in progress.
 pub(super) struct ConnectionLoad {
+    pub(super) visitor: Arc<Visitor>,
     bytes: Tally,
     /// The user who has logged in last, or else the connection itself.
     pub(super) party: Mutex<Party>,
@@ -89,7 +112,7 @@ pub(super) struct Slot {
 enum Reason {
     /// A connection cap was reached.
     Full(Full),
-    /// The connection had no request in flight, and was evicted to make room for a new connection.
+    /// The connection was evicted to make room for a new connection.
     Evicted,
 }
 
@@ -116,10 +139,17 @@ impl Gate {
             )),
             log_limiter: LogLimiter::default(),
             inner: Mutex::new(Inner {
+                super_users: Vec::new(),
                 admission: Admission::new(caps),
                 open: HashMap::new(),
             }),
         })
+    }
+
+    /// Divides the connections between users. Every client of this gate must log in.
+    pub fn divide_by_user(&self, super_users: Vec<UserName>) {
+        let mut inner = self.inner.lock();
+        (inner.admission.lobby, inner.super_users) = (LOBBY, super_users);
     }
 
     /// Shows the use of this gate's memory among a broker's shared limits.
@@ -141,10 +171,12 @@ impl Gate {
     /// the evicted socket is closed, so that the caps are never exceeded.
     pub(super) async fn admit(
         self: &Arc<Self>,
-        remote: SocketAddr,
+        visitor: Arc<Visitor>,
         counts: &ConnectionCounts,
     ) -> Option<(Slot, oneshot::Receiver<CloseGuard>)> {
+        let remote = visitor.address;
         let load = Arc::new(ConnectionLoad {
+            visitor,
             bytes: Tally::default(),
             party: Mutex::new(Party::Connection(remote)),
             awaits_login: AtomicBool::new(false),
@@ -184,6 +216,7 @@ impl Gate {
         };
         if let Some(other) = other {
             self.count_refusal(Reason::Evicted, remote.ip(), counts);
+            other.load.visitor.dismissal.cancel();
             let (gone, closed) = oneshot::channel();
             if other.evict.send(gone).is_ok() {
                 let _ = closed.await;
@@ -243,7 +276,7 @@ impl Gate {
                 "rejected a connection: its IP address has reached listeners.max_connections_per_address"
             }
             Reason::Evicted => {
-                "closed an idle connection to admit a new one, because a connection limit was reached"
+                "closed a connection to admit a new one, because a connection limit was reached"
             }
         };
         tracing::warn!(
@@ -260,6 +293,37 @@ impl Slot {
     /// Records that the connection has made a request.
     pub(super) fn requested(&self) {
         self.gate.inner.lock().admission.requested(self.id);
+    }
+
+    /// Gives a user's connection its place. At a cap, that is the place of another.
+    pub(super) fn log_in(&self, user: &UserName) -> Result<(), LoginError> {
+        let mut inner = self.gate.inner.lock();
+        if let Some((full, rivals)) = inner.admission.rivals(self.id)
+            && let Some(new) = inner.occupant(self.id)
+        {
+            let rivals: Vec<_> = rivals.into_iter().filter_map(|id| inner.occupant(id)).collect();
+            let loser = places::to_close(&rivals, &new, inner.super_users.contains(user));
+            let (limit, open) = (full.setting(), &inner.open[&loser.unwrap_or(self.id)]);
+            open.counts.refused("user");
+            if let Some(others) = self.gate.log_limiter.due() {
+                let (visitor, verb) = (&open.load.visitor, loser.map_or("rejected", |_| "closed"));
+                tracing::warn!(
+                    user = visitor.user.lock().as_ref().map(UserName::as_str),
+                    remote = %visitor.address,
+                    others,
+                    "{verb} a connection: {limit} was reached, and its user has its share. See `tidelog \
+                     connection list`"
+                );
+            }
+            let loser = loser.ok_or_else(|| LoginError::Connections(user.clone(), limit))?;
+            inner.admission.remove(loser);
+            if let Some(open) = inner.open.remove(&loser) {
+                open.load.visitor.dismissal.cancel();
+                let _ = open.evict.send(oneshot::channel().0);
+            }
+        }
+        inner.admission.requested(self.id);
+        Ok(())
     }
 
     /// Records that one of the connection's messages changed size, in bytes.

@@ -103,7 +103,7 @@ pub async fn session(
             }
         },
     };
-    connection.usage.logged_in(&login);
+    connection.usage.logged_in(&login)?;
     // Under one lock, so that calls which log in at the same time end up with one login.
     let mut state = connection.state.lock();
     let known = state

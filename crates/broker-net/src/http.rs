@@ -194,6 +194,13 @@ impl Handler {
         B: Body<Data = Bytes, Error: Into<BoxError>> + Send + Unpin + 'static,
     {
         let in_flight = self.usage.request();
+        let agent = request
+            .headers()
+            .get(axum::http::header::USER_AGENT)
+            .and_then(|text| text.to_str().ok());
+        self.usage
+            .visitor()
+            .name(agent.and_then(|text| text.split(' ').next()).unwrap_or_default());
         if let Some(overhead) = in_flight.overhead() {
             request.extensions_mut().insert(overhead);
         }

@@ -5,7 +5,7 @@
 //!
 //! - [`admission`] decides which connections are admitted or evicted, and [`deadlines`] decides
 //!   which are closed for inactivity. Neither module uses sockets or clocks. [`gate`] applies the
-//!   admission rules to the sockets.
+//!   admission rules to the sockets, and [`places`] divides them between users.
 //! - [`encryption`] performs the TLS handshake, and decides where plain text is allowed.
 //!   [`handshake_rate`] paces the handshakes.
 //! - [`sniff`] inspects a connection's first bytes, and responds to clients that connected to the
@@ -38,6 +38,7 @@ mod log_limiter;
 mod long_calls;
 mod memory;
 mod only_grpc;
+mod places;
 mod received;
 mod sent;
 pub mod sniff;

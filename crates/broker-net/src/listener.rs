@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidelog_broker::metrics::ConnectionCounts;
+use tidelog_broker::service::connections::{ConnectionService, Visitor};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -25,6 +26,10 @@ pub struct Listener {
     /// `None` if the broker has no certificate.
     pub encryption: Option<Arc<Encryption>>,
     pub gate: Arc<Gate>,
+    /// The protocol's name for operators.
+    pub label: &'static str,
+    /// `None` for the connections of other brokers, which are not listed.
+    pub list: Option<Arc<ConnectionService>>,
     pub counts: ConnectionCounts,
     pub deadlines: Deadlines,
     pub protocol: Arc<dyn Protocol>,
@@ -51,7 +56,11 @@ impl Listener {
                     continue;
                 }
             };
-            let Some((slot, evict)) = self.gate.admit(remote, &self.counts).await else {
+            let Some((slot, evict)) = self
+                .gate
+                .admit(Visitor::new(self.label, remote), &self.counts)
+                .await
+            else {
                 continue;
             };
             // Disable Nagle's algorithm: a single-record produce must not wait for more data to
@@ -59,6 +68,7 @@ impl Listener {
             if let Err(error) = io.set_nodelay(true) {
                 tracing::debug!(%error, %remote, "cannot set TCP_NODELAY on a connection");
             }
+            let visit = self.list.as_ref().map(|list| list.add(&slot.load.visitor));
             let connection = Connection {
                 slot,
                 evict,
@@ -69,8 +79,10 @@ impl Listener {
                 stop: stop.clone(),
             };
             let (protocol, hint) = (Arc::clone(&self.protocol), Arc::clone(&self.hint));
-            self.tasks
-                .spawn(async move { connection.serve(&*protocol, io, hint).await });
+            self.tasks.spawn(async move {
+                connection.serve(&*protocol, io, hint).await;
+                drop(visit);
+            });
         }
     }
 }

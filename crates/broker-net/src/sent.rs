@@ -90,6 +90,7 @@ impl hyper::body::Body for ResponseBody {
 #[cfg(test)]
 mod tests {
     use tidelog_broker::metrics::Metrics;
+    use tidelog_broker::service::connections::Visitor;
     use tidelog_fair::Resources;
 
     use super::*;
@@ -114,7 +115,10 @@ mod tests {
         );
         let (resources, counts) = (Resources::default(), Metrics::new().connections_of("test"));
         gate.report_to(&resources);
-        let (slot, mut closed) = gate.admit(([127, 0, 0, 1], 1).into(), &counts).await.unwrap();
+        let (slot, mut closed) = gate
+            .admit(Visitor::new("grpc", ([127, 0, 0, 1], 1).into()), &counts)
+            .await
+            .unwrap();
         let usage = Usage::new(slot, false);
         let head =
             |()| ResponseBody::wrap(tonic::Status::unimplemented("").into_http(), usage.request()).map(drop);

@@ -24,6 +24,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, ready};
 
+use tidelog_broker::service::connections::Visitor;
 use tidelog_tls::Stream;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tonic::transport::server::{Connected, TcpConnectInfo};
@@ -123,6 +124,10 @@ impl ListenerHint {
         })
     }
 
+    pub const fn kind(&self) -> ListenerKind {
+        self.serves
+    }
+
     /// Returns the description text.
     pub fn sentence(&self) -> &str {
         &self.sentence
@@ -176,6 +181,8 @@ fn http1_response(sentence: &str) -> Vec<u8> {
 
 /// A stream whose first bytes are inspected.
 pub struct SniffedStream {
+    /// Counts the traffic.
+    visitor: Arc<Visitor>,
     io: Stream,
     state: State,
     first: [u8; FIRST_BYTES],
@@ -201,13 +208,19 @@ impl fmt::Debug for SniffedStream {
 }
 
 impl SniffedStream {
-    pub(super) fn new(io: Stream, hint: Arc<ListenerHint>) -> Self {
+    pub(super) fn new(io: Stream, hint: Arc<ListenerHint>, visitor: Arc<Visitor>) -> Self {
         Self {
+            visitor,
             io,
             state: State::First(hint),
             first: [0; FIRST_BYTES],
             unread: 0..0,
         }
+    }
+
+    fn count_sent(&self, bytes: usize) -> usize {
+        self.visitor.sent_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+        bytes
     }
 
     /// Closes a connection that should have used TLS. Only HTTP/1 gets an explanation. Other
@@ -235,6 +248,9 @@ impl SniffedStream {
             let mut first = ReadBuf::new(&mut self.first);
             ready!(Pin::new(&mut self.io).poll_read(context, &mut first))?;
             self.unread = 0..first.filled().len();
+            self.visitor
+                .received_bytes
+                .fetch_add(self.unread.end as u64, Ordering::Relaxed);
             let kind = Kind::of(first.filled());
             // A connection that was closed without sending anything is not treated as a wrong
             // protocol.
@@ -268,7 +284,12 @@ impl AsyncRead for SniffedStream {
     ) -> Poll<io::Result<()>> {
         if matches!(self.state, State::Admitted(_)) || ready!(self.poll_admitted(context))? {
             if self.unread.is_empty() {
-                return Pin::new(&mut self.io).poll_read(context, into);
+                let before = into.remaining();
+                ready!(Pin::new(&mut self.io).poll_read(context, into))?;
+                self.visitor
+                    .received_bytes
+                    .fetch_add((before - into.remaining()) as u64, Ordering::Relaxed);
+                return Poll::Ready(Ok(()));
             }
             let length = self.unread.len().min(into.remaining());
             into.put_slice(&self.first[self.unread.start..][..length]);
@@ -293,7 +314,9 @@ impl AsyncWrite for SniffedStream {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         if matches!(self.state, State::Admitted(_)) || ready!(self.poll_admitted(context))? {
-            return Pin::new(&mut self.io).poll_write(context, bytes);
+            return Pin::new(&mut self.io)
+                .poll_write(context, bytes)
+                .map_ok(|sent| self.count_sent(sent));
         }
         Poll::Ready(Ok(bytes.len()))
     }
@@ -304,7 +327,9 @@ impl AsyncWrite for SniffedStream {
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         if matches!(self.state, State::Admitted(_)) || ready!(self.poll_admitted(context))? {
-            return Pin::new(&mut self.io).poll_write_vectored(context, slices);
+            return Pin::new(&mut self.io)
+                .poll_write_vectored(context, slices)
+                .map_ok(|sent| self.count_sent(sent));
         }
         Poll::Ready(Ok(slices.iter().map(|slice| slice.len()).sum()))
     }
@@ -377,6 +402,7 @@ mod tests {
         let mut server = SniffedStream::new(
             Stream::plain(io),
             ListenerHint::new(serves, "this is the peer listener".to_owned()),
+            Visitor::new("grpc", listener.local_addr().unwrap()),
         );
         let served = async {
             let mut received = Vec::new();

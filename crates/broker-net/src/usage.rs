@@ -5,7 +5,8 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tidelog_broker::service::login::Login;
+use tidelog_broker::service::connections::Visitor;
+use tidelog_broker::service::login::{Login, LoginError};
 use tokio::sync::{Notify, SemaphorePermit};
 use tokio::time::Instant;
 
@@ -92,12 +93,20 @@ impl Usage {
     }
 
     /// Records that the client has logged in. Its user answers for the connection's memory.
-    pub fn logged_in(&self, login: &Login) {
+    pub fn logged_in(&self, login: &Login) -> Result<(), LoginError> {
         *self.slot.load.party.lock() = login.principal().party(None);
-        if self.slot.load.awaits_login.swap(false, Ordering::AcqRel) {
-            self.slot.requested();
+        *self.visitor().user.lock() = Some(login.user.clone());
+        if self.slot.load.awaits_login.load(Ordering::Acquire) {
+            self.slot.log_in(&login.user)?;
+            self.slot.load.awaits_login.store(false, Ordering::Release);
             self.login.notify_one();
         }
+        Ok(())
+    }
+
+    /// Returns the connection's entry in the operators' list.
+    pub fn visitor(&self) -> &Arc<Visitor> {
+        &self.slot.load.visitor
     }
 
     /// Waits until the client has logged in, if it must. Only one task may wait.

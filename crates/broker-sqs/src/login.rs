@@ -52,7 +52,13 @@ impl PendingLogin<'_> {
             .logins
             .finish_signed(self.signed, body, attempt(self.connection));
         let login = login.map_err(|error| refused(&error))?;
-        Ok(login.inspect(|login| self.connection.usage.logged_in(login)))
+        if let Some(login) = &login {
+            self.connection
+                .usage
+                .logged_in(login)
+                .map_err(|error| refused(&error))?;
+        }
+        Ok(login)
     }
 }
 

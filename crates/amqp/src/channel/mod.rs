@@ -246,6 +246,10 @@ impl<T> Channel<T> {
         self.open_publishes == 0 && !self.is_settling()
     }
 
+    pub fn unacked_count(&self) -> usize {
+        self.unacked.len()
+    }
+
     /// True while a verdict of the client is on its way to a queue.
     pub const fn is_settling(&self) -> bool {
         self.duties[Duty::Settlement as usize] > 0

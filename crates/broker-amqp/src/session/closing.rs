@@ -123,13 +123,14 @@ impl Session {
 
     pub(super) fn remove_channel(&mut self, number: u16) {
         if let Some(channel) = self.channels.remove(&number) {
+            self.usage.visitor().channels.lock().remove(&number);
             self.load.replace(channel.counted, Load::default());
         }
     }
 
     /// Closes the connection when the broker stops or is fenced, or when the login ends.
     pub(super) fn watch_broker(&mut self, shutdown: CancellationToken) {
-        let client = Arc::clone(&self.client);
+        let (client, visitor) = (Arc::clone(&self.client), Arc::clone(self.usage.visitor()));
         let stopped = async move {
             tokio::select! {
                 () = shutdown.cancelled() => {}
@@ -137,6 +138,8 @@ impl Session {
             }
             if client.is_stopping() {
                 "broker forced connection closure with reason 'shutdown'"
+            } else if visitor.dismissal.is_cancelled() {
+                "an operator closed the connection"
             } else {
                 "the connection was idle for too long; open a channel, or send heartbeats"
             }

@@ -265,6 +265,11 @@ impl Session {
             self.output.method(number, &confirm);
         }
         channel.backlog.shrink();
+        self.usage
+            .visitor()
+            .channels
+            .lock()
+            .insert(number, channel.listing(number));
         let load = channel.load();
         self.load.replace(mem::replace(&mut channel.counted, load), load);
         let (settlements, chores) = (

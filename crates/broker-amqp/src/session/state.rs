@@ -14,6 +14,7 @@ use tidelog_broker::service::publishing::{MailCharge, MailboxGuard};
 use tidelog_broker::service::queues::work::Worker;
 use tidelog_cluster::routing::{MemoryQueueId, QueueOptions};
 use tidelog_share::Receipt;
+use tidelog_types::ChannelListing;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -154,6 +155,15 @@ pub(super) struct Channel {
 }
 
 impl Channel {
+    pub(super) fn listing(&self, number: u16) -> ChannelListing {
+        ChannelListing {
+            number: number.into(),
+            prefetch: self.rules.prefetch.limit(None).unwrap_or(0).into(),
+            consumers: self.consumers.len() as u32,
+            unacked: self.rules.unacked_count() as u32,
+        }
+    }
+
     pub(super) fn load(&self) -> Load {
         let backlog = self.backlog.size_bytes + if self.is_busy { self.method_bytes } else { 0 };
         let state = CHANNEL_BYTES + self.consumers.len() * CONSUMER_BYTES + self.rules.size_bytes();

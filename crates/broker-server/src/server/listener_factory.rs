@@ -7,10 +7,11 @@ use axum::Router;
 use axum::extract::Request;
 use axum::middleware::map_request;
 use tidelog_broker::metrics::Metrics;
+use tidelog_broker::service::connections::ConnectionService;
 use tidelog_broker_net::deadlines::Deadlines;
 use tidelog_broker_net::grpc_fallback::{OrGrpc, not_for_clients, with_fallback};
 use tidelog_broker_net::http::{grpc, http};
-use tidelog_broker_net::sniff::ListenerHint;
+use tidelog_broker_net::sniff::{ListenerHint, ListenerKind};
 use tidelog_broker_net::{
     Encryption, Gate, HandshakeRate, Listener, LogLimiter, MemoryCaps, PlainText, Protocol,
 };
@@ -44,6 +45,7 @@ const RESPONSE_BYTES: usize = 320 * 1024 * 1024;
 /// Turns bound sockets into listeners. Client listeners share their caps. The peer listener has its
 /// own, so that clients cannot lock out other brokers.
 pub(super) struct ListenerFactory {
+    pub(super) connections: Arc<ConnectionService>,
     clients: Arc<Gate>,
     peers: Arc<Gate>,
     http: Arc<Gate>,
@@ -71,8 +73,13 @@ impl ListenerFactory {
             responses: usize::MAX,
             ..memory
         };
+        let clients = Gate::new(files.clients, memory);
+        if config.security.mode == SecurityMode::Secure {
+            clients.divide_by_user(config.security.super_users.clone());
+        }
         Self {
-            clients: Gate::new(files.clients, memory),
+            connections: ConnectionService::new(config.broker_id),
+            clients,
             peers: Gate::new(files.peers, of_peers),
             http: Gate::new(files.http, memory),
             times: config.connection_times,
@@ -123,6 +130,13 @@ impl ListenerFactory {
         protocol: impl Protocol,
     ) -> Listener {
         Listener {
+            label: match hint.kind() {
+                ListenerKind::Grpc => "grpc",
+                ListenerKind::Kafka => "kafka",
+                ListenerKind::Amqp => "amqp",
+                ListenerKind::Http => "http",
+            },
+            list: Some(Arc::clone(&self.connections)),
             socket,
             hint,
             encryption: self.encryption(ClientAuth::Optional),
@@ -177,7 +191,7 @@ impl ListenerFactory {
     /// Builds a client listener for a protocol over HTTP/1, such as SQS's.
     pub(super) fn for_http_clients(
         &self,
-        name: &str,
+        name: &'static str,
         at: (TcpListener, Arc<ListenerHint>),
         routes: Router,
     ) -> Listener {
@@ -186,7 +200,10 @@ impl ListenerFactory {
             response: Some(HTTP_CLIENT_RESPONSE),
             ..self.deadlines()
         };
-        self.listener(name, at, &self.clients, deadlines, http(self.times.idle, routes))
+        Listener {
+            label: name,
+            ..self.listener(name, at, &self.clients, deadlines, http(self.times.idle, routes))
+        }
     }
 
     pub(super) fn for_peers(&self, socket: TcpListener, hint: Arc<ListenerHint>, routes: Router) -> Listener {
@@ -198,6 +215,7 @@ impl ListenerFactory {
         let protocol = grpc(KEEP_ALIVE, routes);
         Listener {
             encryption: self.encryption(ClientAuth::Broker),
+            list: None,
             ..self.listener("peer", (socket, hint), &self.peers, deadlines, protocol)
         }
     }

@@ -321,6 +321,7 @@ impl Server {
             (disk.handle(), Arc::clone(&providers)),
         ));
         let (services, shares, transactions) = Components {
+            connections: Arc::clone(&listener_factory.connections),
             config: &config,
             metadata: &metadata,
             replicas: &replicas,

@@ -14,6 +14,7 @@ use tidelog_broker::service::access::authorizer::Authorizer;
 use tidelog_broker::service::bucket::BucketService;
 use tidelog_broker::service::cluster::ClusterService;
 use tidelog_broker::service::cluster::about::AboutBroker;
+use tidelog_broker::service::connections::ConnectionService;
 use tidelog_broker::service::exchanges::{ExchangeService, ExchangeSettings};
 use tidelog_broker::service::groups::GroupService;
 use tidelog_broker::service::load::LoadService;
@@ -61,6 +62,7 @@ pub(super) struct Components<'a> {
     pub(super) certs: Option<Arc<BrokerCerts>>,
     pub(super) providers: Arc<Providers>,
     pub(super) bucket: BucketService,
+    pub(super) connections: Arc<ConnectionService>,
     pub(super) tasks: &'a TaskTracker,
     /// Stops the services.
     pub(super) stop: &'a CancellationToken,
@@ -174,6 +176,7 @@ impl Components<'_> {
             topics,
             cluster: ClusterService::new(metadata.clone(), settings, self.about()),
             bucket: self.bucket.clone(),
+            connections: Arc::clone(&self.connections),
             moves: MoveService::new(metadata.clone(), Arc::clone(replicas)),
             groups,
             security: SecurityService::new(

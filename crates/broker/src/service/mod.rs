@@ -14,6 +14,7 @@
 //! - [`log`]: produces, fetches, and looks up offsets
 //! - [`topics`]: creates, changes and describes topics
 //! - [`cluster`]: describes and changes the cluster as a whole
+//! - [`connections`]: lists and closes clients' connections
 //! - [`groups`]: consumer groups
 //! - [`queues`]: queues and their workers
 //! - [`publishing`]: takes single messages to the queues of their routes
@@ -33,6 +34,7 @@ mod audit;
 pub mod bucket;
 mod change;
 pub mod cluster;
+pub mod connections;
 pub mod exchanges;
 pub mod groups;
 pub mod load;
@@ -69,6 +71,7 @@ pub struct Services {
     pub log: log::LogService,
     pub topics: topics::TopicService,
     pub cluster: cluster::ClusterService,
+    pub connections: Arc<connections::ConnectionService>,
     pub moves: moves::MoveService,
     pub bucket: bucket::BucketService,
     pub groups: groups::GroupService,

@@ -111,6 +111,8 @@ impl Admin for Broker {
         describe_broker(DescribeBrokerRequest) -> DescribeBrokerResponse;
         describe_load(DescribeLoadRequest) -> DescribeLoadResponse;
         describe_history(DescribeHistoryRequest) -> DescribeHistoryResponse;
+        list_connections(ListConnectionsRequest) -> ListConnectionsResponse;
+        close_connections(CloseConnectionsRequest) -> CloseConnectionsResponse;
         move_partitions(MovePartitionsRequest) -> MovePartitionsResponse;
         set_move_rate(SetMoveRateRequest) -> SetMoveRateResponse;
         check_bucket(CheckBucketRequest) -> CheckBucketResponse;

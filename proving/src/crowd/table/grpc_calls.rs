@@ -55,6 +55,8 @@ pub(super) const ROWS: &[Recipe] = &[
     |_| grpc("Admin.SetVoters", json!({"broker_ids": [1]})),
     |_| grpc("Admin.CheckBucket", json!({})).refused(ErrorCode::InvalidConfig),
     |_| grpc("Admin.ClaimBucket", json!({})).refused(ErrorCode::InvalidConfig),
+    |_| grpc("Admin.ListConnections", json!({})).shows("protocol"),
+    |f| grpc("Admin.CloseConnections", json!({"ids": f.times(10_000, "1-1")})),
     |_| grpc("Admin.DescribeBroker", json!({})),
     |_| grpc("Admin.DescribeLoad", json!({})),
     |f| grpc("Admin.DescribeHistory", json!({

@@ -71,6 +71,11 @@ pub enum LoginError {
     Malformed(&'static str),
     #[error("too many password logins are in progress; try again")]
     Busy,
+    #[error(
+        "this broker has no room for another connection, and user {0} has its share of them; close unused \
+         connections, or ask the operator to raise {1}"
+    )]
+    Connections(UserName, &'static str),
     #[error("this broker is starting and has not loaded its users yet; try again, or use another broker")]
     Starting,
     #[error(
@@ -87,7 +92,7 @@ impl LoginError {
             Self::Issued(error) => error.is_temporary(),
             _ => matches!(
                 self,
-                Self::Busy | Self::Starting | Self::OutOfTouch | Self::TeamsChanged
+                Self::Busy | Self::Connections(..) | Self::Starting | Self::OutOfTouch | Self::TeamsChanged
             ),
         }
     }
