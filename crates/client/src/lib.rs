@@ -112,8 +112,8 @@ mod wire;
 
 pub use tidelog_record::{Compression, HeaderIter, HeaderView, Headers, SchemaFrame, SchemaKey};
 pub use tidelog_types::{
-    BrokerId, ClusterId, DirectoryId, ErrorCode, InvalidName, PartitionIndex, QueueId, TopicId, TopicName,
-    TopicPartition, UnknownOperation,
+    BrokerId, ChannelListing, ClusterId, ConnectionListing, DirectoryId, ErrorCode, InvalidName,
+    PartitionIndex, QueueId, TopicId, TopicName, TopicPartition, UnknownOperation,
 };
 
 pub use tidelog_types::{

@@ -247,6 +247,10 @@ const EXAMPLES: &[(&str, &str)] = &[
         "  tidelog exchange import definitions.json --dry-run
   tidelog exchange import definitions.json --vhost shop --passwords passwords.txt --yes",
     ),
+("connection list", "  tidelog connection list
+  tidelog connection list --of billing --protocol amqp -o wide"),
+("connection close", "  tidelog connection close 2-481027733
+  tidelog connection close --of billing --protocol amqp"),
     (
         "transaction list",
         "  tidelog transaction list --longer-than 5m

@@ -7,6 +7,7 @@ mod cert;
 mod cluster;
 mod completions;
 mod confirm;
+mod connection;
 mod console;
 mod consume;
 mod delete;
@@ -72,6 +73,9 @@ pub(crate) enum Command {
     /// Check, grow, shrink and balance the cluster, and finalize upgrades
     #[command(subcommand)]
     Cluster(cluster::Command),
+    /// List and close clients' connections
+    #[command(subcommand)]
+    Connection(connection::Command),
     /// Create, list and delete users, and set their passwords
     #[command(subcommand)]
     User(security::user::Command),
@@ -120,6 +124,7 @@ pub(crate) fn run(command: &Command) -> Result<()> {
         Command::Transaction(command) => transaction::run(command),
         Command::Schema(command) => schema::run(command),
         Command::Cluster(command) => cluster::run(command),
+        Command::Connection(command) => connection::run(command),
         Command::User(command) => security::user::run(command),
         Command::Token(command) => security::credentials::run_token(command),
         Command::AccessKey(command) => security::credentials::run_access_key(command),

@@ -2,6 +2,7 @@
 
 mod bucket;
 mod change;
+mod connections;
 pub(crate) mod exchanges;
 mod groups;
 mod load;

@@ -3,6 +3,7 @@
 
 pub(crate) mod admin;
 pub(crate) mod bucket;
+pub(crate) mod connections;
 pub(crate) mod exchanges;
 pub(crate) mod fetch;
 pub(crate) mod groups;
