@@ -7,6 +7,7 @@
 import { call, keepToken } from './api.js';
 import { broker } from './broker.js';
 import { brokers } from './brokers.js';
+import { connections } from './connections.js';
 import { button, h, href, patch, plain, quiet } from './dom.js';
 import { exchange } from './exchange.js';
 import { exchanges } from './exchanges.js';
@@ -32,6 +33,7 @@ const REFRESH_MS = 5000, RETRY_MS = 2000, PATIENCE_MS = 300;
 const SCREENS = {
   '': [overview], topics: [topics, topic], groups: [groups, group], queues: [queues, queue], exchanges: [exchanges, exchange],
   schemas: [subjects, subject], brokers: [brokers, broker], moves: [moves], users: [users, user], rules: [rules], quotas: [quotas],
+  connections: [connections],
 };
 const unknown = () => ({ draw: () => h('h1', {}, 'There is no such page.') });
 
@@ -95,7 +97,7 @@ const show = (forced) => {
   const redraw = () => {
     // The previous screen stays until there is something to replace it.
     if (stop.signal.aborted || (data === undefined && !error && !isSlow)) return;
-    patch(document.querySelector('header'), header(['rules', 'quotas'].includes(section) ? 'users' : section));
+    patch(document.querySelector('header'), header({ rules: 'users', quotas: 'users', connections: 'brokers' }[section] ?? section));
     const main = document.querySelector('main'), isNew = main.page !== page;
     const drawn = h('main', { tabindex: -1 },
       h('p', { class: 'notice warn' }, session?.audience === 'everybody' &&
@@ -134,6 +136,7 @@ const show = (forced) => {
     stop, redraw, refresh,
     query: Object.fromEntries(new URLSearchParams(query)),
     get mayChange() { return !session?.read_only; },
+    get user() { return session?.user; },
     get isOpen() { return Boolean(session?.broker) && session.audience !== 'users'; },
     may: (operation, resource) => page.mayChange && rights.has(operation, resource),
     has: (operation, resource) => rights.hasNow(operation, resource),

@@ -26,6 +26,7 @@ export const brokers = (page) => ({
   draw: ([data, history]) => [
     h('h1', {}, 'Brokers'),
     h('p', { class: 'quiet' }, aliveCount(data.brokers.filter((one) => one.alive).length, data.brokers.length), '.'),
+    h('p', {}, link(['connections'], 'Connections')),
     missing(data),
     table('Brokers', [['Broker'], ['State'], ['Disk'], ['Leaders', 'n'], ['Replicas', 'n wide'], ['Uptime', 'n wide'], ['Version', 'wide']],
       data.brokers.map((one) => [

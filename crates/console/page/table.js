@@ -40,8 +40,8 @@ export const listing = (page, kind, usualSort, path = [kind]) => {
   return {
     async load() {
       const kept = order, data = await page.get(path, { find: page.query.find, sort: sort(), limit });
-      for (const { name } of data[kind]) if (!kept.has(name)) kept.set(name, kept.size);
-      data[kind].sort((a, b) => kept.get(a.name) - kept.get(b.name));
+      for (const { id, name = id } of data[kind]) if (!kept.has(name)) kept.set(name, kept.size);
+      data[kind].sort((a, b) => kept.get(a.name ?? a.id) - kept.get(b.name ?? b.id));
       return { ...data, find: page.query.find };
     },
     find: () => h('label', { class: 'grow' }, 'Find', h('input', {

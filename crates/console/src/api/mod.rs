@@ -2,6 +2,7 @@
 
 mod brokers;
 mod cluster;
+mod connections;
 mod exchanges;
 mod groups;
 mod input;
@@ -22,7 +23,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::http::{Method, StatusCode, Uri};
-use axum::routing::{MethodRouter, get, post};
+use axum::routing::{MethodRouter, delete, get, post};
 
 use self::queues::{manage, messages, work};
 use crate::error::ApiError;
@@ -73,6 +74,8 @@ fn calls() -> Vec<(&'static str, MethodRouter<Arc<Console>>)> {
         ("/brokers", get(brokers::list)),
         ("/brokers/{broker}", get(brokers::describe)),
         ("/brokers/{broker}/replicas", get(brokers::replicas)),
+        ("/connections", get(connections::list)),
+        ("/connections/{connection}", delete(connections::close)),
         ("/moves", get(moves::list).patch(moves::alter)),
         ("/moves/cancel", post(moves::cancel)),
         ("/users", get(users::list)),

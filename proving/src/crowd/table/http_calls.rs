@@ -72,6 +72,8 @@ pub(super) const API: &[Recipe] = &[
     |_| api("GET /rules?limit=1000").shows("absent-"),
     |_| api("GET /quotas?limit=1000").shows("user-"),
     |_| api("GET /quotas/:user-0"),
+    |_| api("GET /connections"),
+    |_| api("DELETE /connections/:1-1"),
     |_| api_with("PATCH /quotas/:user-0", json!({"fetch_bytes_per_second": 1_000_000})),
     |_| api("GET /history/cluster?span=1d"),
     |_| api("GET /history/brokers/:1?span=1d"),
