@@ -242,7 +242,7 @@ const MAY_NAME: &[(&str, &[&str])] = &[
         &["types", "producer", "record", "proto", "tls", "ports"],
     ),
     ("tidelog-toolkit", &["types", "client", "schema"]),
-    ("tidelog-console", &["types", "client", "toolkit"]),
+    ("tidelog-console", &["types", "fair", "client", "toolkit"]),
     (
         "tidelog",
         &[

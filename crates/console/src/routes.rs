@@ -79,7 +79,7 @@ async fn count_description(
     next: Next,
 ) -> Result<Response, ApiError> {
     let (user, is_get) = (
-        request.extensions().get().cloned(),
+        crate::limits::party(request.extensions()),
         request.method() == Method::GET,
     );
     let _turn = if is_get && needs_turn(request.uri().path()) {

@@ -15,6 +15,7 @@ use tidelog_client::{
     Admin, Client, ClientBuilder, ErrorCode, ExchangeDescription, PartitionTiers, QueueOverview,
     TopicDescription,
 };
+use tidelog_fair::Party;
 use tidelog_toolkit::moves::Survey;
 use tidelog_toolkit::schemas::Decoder;
 use tidelog_toolkit::verdict::{HealthFinding, transactions};
@@ -26,7 +27,6 @@ use crate::accounts::Accounts;
 use crate::cache::Cache;
 use crate::error::ApiError;
 use crate::limits::Limits;
-use crate::limits::room::User;
 use crate::moves::Moves;
 use crate::publisher::Publisher;
 use crate::snapshot::Snapshot;
@@ -74,7 +74,7 @@ pub(crate) struct Session {
     placements: Arc<Cache<Survey>>,
     accounts: Arc<Cache<Accounts>>,
     pub(crate) publisher: Arc<Publisher>,
-    pub(crate) user: User,
+    pub(crate) user: Party,
     pub(crate) limits: Arc<Limits>,
 }
 
@@ -108,7 +108,7 @@ impl Sessions {
                 placements: Arc::default(),
                 accounts: Arc::default(),
                 publisher: Arc::default(),
-                user: head.extensions.get().cloned(),
+                user: crate::limits::party(&head.extensions),
                 limits: Arc::clone(limits),
             })
         };

@@ -37,7 +37,8 @@ pub struct Lease {
 }
 
 impl Pool {
-    pub(crate) fn new(limit: Limit) -> Self {
+    /// A broker takes its pools from [`crate::Resources`] instead.
+    pub fn new(limit: Limit) -> Self {
         Self {
             ledger: Arc::new(Mutex::new(Ledger::new(limit))),
             most: fair::most(limit.capacity),
@@ -52,6 +53,10 @@ impl Pool {
     /// Returns what all parties hold together.
     pub fn used(&self) -> usize {
         self.ledger.lock().used()
+    }
+
+    pub fn held_by(&self, party: &Party) -> usize {
+        self.ledger.lock().held_by(party)
     }
 
     /// Takes `amount` if the party has room for it now.
@@ -107,6 +112,14 @@ impl Lease {
 
     pub const fn party(&self) -> &Party {
         &self.party
+    }
+
+    /// True if its own party waits for room, or one that holds no more.
+    pub fn is_wanted(&self) -> bool {
+        let ledger = self.pool.ledger.lock();
+        ledger
+            .first_place()
+            .is_some_and(|(held, _)| held <= ledger.held_by(&self.party))
     }
 
     /// Holds `amount` from now on. Returns false, and changes nothing, if there is no room for it.

@@ -17,7 +17,7 @@ const LONG_CALLS: Limit = Limit {
 
 type Meter = Box<dyn Fn() -> Option<Reading> + Send>;
 
-/// The only source of pools, so that each of them has its metrics. Cheap to clone.
+/// The source of a broker's pools, so that each of them has its metrics. Cheap to clone.
 #[derive(Clone)]
 pub struct Resources {
     pub cpu: Cpu,

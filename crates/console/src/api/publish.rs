@@ -242,7 +242,7 @@ fn respond(outcomes: &[Outcome], Upload { lines, claim }: Upload) -> Response {
     let text = [first, &texts.join(between), last].concat();
     let body = match claim {
         Some(mut claim) => {
-            claim.keep(text.len());
+            claim.shrink_to(text.len());
             transfer::of_parts(claim, vec![text.into()])
         }
         None => text.into(),

@@ -10,6 +10,7 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use serde_json::{Value, json};
 use tidelog_client::TopicDescription;
+use tidelog_fair::Lease;
 use tidelog_toolkit::filter::Filter;
 use tidelog_toolkit::position::Position;
 use tokio::time::Instant;
@@ -25,7 +26,6 @@ pub(super) use self::single::SingleRecord;
 pub(super) use self::source::TopicSource;
 use super::input::{PathParts, Query};
 use crate::error::ApiError;
-use crate::limits::room::Claim;
 use crate::limits::{transfer, work};
 use crate::records::lane::Lane;
 use crate::records::merge::{Budget, MERGE_BYTES, Page, merge};
@@ -51,7 +51,7 @@ struct Round {
     topic: TopicDescription,
     scan: Scan,
     page: Page,
-    claim: Claim,
+    claim: Lease,
 }
 
 pub(super) async fn list(
@@ -175,7 +175,7 @@ impl Round {
             .flat_map(|json| [Bytes::from_static(b","), json.into()])
             .skip(1);
         let parts: Vec<_> = [head].into_iter().chain(records).chain([tail]).collect();
-        self.claim.keep(parts.iter().map(Bytes::len).sum());
+        self.claim.shrink_to(parts.iter().map(Bytes::len).sum());
         Ok(transfer::of_parts(self.claim, parts))
     }
 }

@@ -1,20 +1,20 @@
 //! Keeps one caller from taking the console's memory or time from the others.
 //!
-//! - `room`: an amount of something, of which each user may hold only a share
 //! - `transfer`: sends a response that holds room, and gives up a slow one if others wait
 //! - `pace`: limits the rate of all searches
 //! - `workers`: runs long computations on other threads
 //!
-//! A request takes from the rooms in the order of the fields of [`Limits`], and from each at most
+//! A request takes from the pools in the order of the fields of [`Limits`], and from each at most
 //! once at a time, so no two requests wait for each other.
 
 pub(crate) mod pace;
-pub(crate) mod room;
 pub(crate) mod transfer;
 mod workers;
 
+use axum::http::Extensions;
+use tidelog_fair::{Limit, Party, Pool};
+
 use self::pace::Pace;
-use self::room::Room;
 use self::workers::Workers;
 pub(crate) use self::workers::work;
 
@@ -24,23 +24,23 @@ const LARGE_BATCHES: usize = 2;
 /// The limits that all requests of one console share.
 pub(crate) struct Limits {
     /// Requests whose memory grows with what they describe, until their responses begin.
-    pub(crate) turns: Room,
+    pub(crate) turns: Pool,
     /// Polls of queues, until their responses begin.
-    pub(crate) polls: Room,
+    pub(crate) polls: Pool,
     /// Bytes of large messages that polls have received, while they wait for `downloads`.
-    pub(crate) large_messages: Room,
+    pub(crate) large_messages: Pool,
     /// Requests with a filter.
-    pub(crate) searches: Room,
+    pub(crate) searches: Pool,
     /// Bytes of the records that are being collected or sent.
-    pub(crate) downloads: Room,
+    pub(crate) downloads: Pool,
     /// Fetches of requests without a filter, until their batches are looked through.
-    pub(crate) fetches: Room,
+    pub(crate) fetches: Pool,
     /// Batches that decompress to more than a few megabytes.
-    pub(crate) large_batches: Room,
+    pub(crate) large_batches: Pool,
     /// Bytes for large bodies, from their arrival until their records are acknowledged.
-    pub(crate) uploads: Room,
+    pub(crate) uploads: Pool,
     /// Bytes of other large responses that are being sent.
-    pub(crate) descriptions: Room,
+    pub(crate) descriptions: Pool,
     pub(crate) pace: Pace,
     /// A thread for each large batch.
     pub(crate) unpackers: Workers,
@@ -52,19 +52,33 @@ pub(crate) struct Limits {
 impl Limits {
     pub(crate) fn new() -> Self {
         Self {
-            turns: Room::new(48, 16),
-            polls: Room::new(128, 96),
-            large_messages: Room::new(96 * MIB, 64 * MIB),
-            searches: Room::new(3, 2),
-            downloads: Room::new(128 * MIB, 80 * MIB),
-            fetches: Room::new(4, 3),
-            large_batches: Room::new(LARGE_BATCHES, 1),
-            uploads: Room::new(80 * MIB, 42 * MIB),
-            descriptions: Room::new(48 * MIB, 32 * MIB),
+            turns: pool(32),
+            polls: pool(138),
+            large_messages: pool(104 * MIB),
+            searches: pool(3),
+            downloads: pool(144 * MIB),
+            fetches: pool(4),
+            large_batches: pool(LARGE_BATCHES),
+            uploads: pool(80 * MIB),
+            descriptions: pool(48 * MIB),
             pace: Pace::new(),
             unpackers: Workers::new(LARGE_BATCHES),
             parser: Workers::new(1),
             schemas: std::sync::Arc::default(),
         }
     }
+}
+
+/// Returns a pool that no metric shows, because a console can run without a broker.
+pub(crate) fn pool(capacity: usize) -> Pool {
+    Pool::new(Limit {
+        name: "console",
+        unit: "units of the console",
+        capacity,
+    })
+}
+
+/// Returns a request's user. All callers without a login count as one.
+pub(crate) fn party(request: &Extensions) -> Party {
+    request.get().cloned().map_or(Party::Brokers, Party::User)
 }

@@ -9,10 +9,9 @@ use std::time::Duration;
 use axum::body::Body;
 use bytes::Bytes;
 use futures::{Stream, StreamExt, stream};
+use tidelog_fair::Lease;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
-
-use super::room::Claim;
 
 /// Size of the pieces of a response, in bytes. A response of one piece needs no room.
 pub(crate) const CHUNK_BYTES: usize = 32 * 1024;
@@ -23,16 +22,18 @@ const MIN_BYTES_PER_SECOND: f64 = 512.0 * 1024.0;
 const MAX_PAUSE: Duration = Duration::from_secs(2);
 /// Interval at which a slow transfer looks whether others wait.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// Time for which others wait before it is given up.
+const STARVATION: Duration = Duration::from_millis(500);
 
 /// The progress of a body that holds room.
 pub(crate) struct Transfer {
-    pub(crate) claim: Claim,
+    pub(crate) claim: Lease,
     /// The time at which the transfer becomes slow, unless more bytes move.
     due: Instant,
 }
 
 impl Transfer {
-    pub(crate) fn begin(claim: Claim) -> Self {
+    pub(crate) fn begin(claim: Lease) -> Self {
         Self {
             claim,
             due: Instant::now() + MAX_PAUSE,
@@ -43,8 +44,14 @@ impl Transfer {
     pub(crate) async fn step<T>(&self, step: impl Future<Output = T>) -> Option<T> {
         let overdue = async {
             tokio::time::sleep_until(self.due).await;
-            while !self.claim.is_wanted() {
+            let mut wanted = Duration::ZERO;
+            while wanted < STARVATION {
                 tokio::time::sleep(CHECK_INTERVAL).await;
+                wanted = if self.claim.is_wanted() {
+                    wanted + CHECK_INTERVAL
+                } else {
+                    Duration::ZERO
+                };
             }
         };
         tokio::select! {
@@ -65,7 +72,7 @@ impl Transfer {
 }
 
 /// Returns a body of these parts. They hold `claim` until they are sent.
-pub(crate) fn of_parts(claim: Claim, parts: Vec<Bytes>) -> Body {
+pub(crate) fn of_parts(claim: Lease, parts: Vec<Bytes>) -> Body {
     if parts.iter().map(Bytes::len).sum::<usize>() <= CHUNK_BYTES {
         return parts.concat().into();
     }
@@ -88,7 +95,7 @@ pub(crate) fn of_parts(claim: Claim, parts: Vec<Bytes>) -> Body {
 /// Returns a body that a thread writes while it is sent. `claim` must be large enough to bound the
 /// number of such threads.
 pub(crate) fn of_writer(
-    claim: Claim,
+    claim: Lease,
     write: impl FnOnce(&mut dyn Write) -> io::Result<()> + Send + 'static,
 ) -> Body {
     let (sender, mut chunks) = mpsc::channel(4);
@@ -103,7 +110,7 @@ pub(crate) fn of_writer(
 }
 
 fn of_chunks(
-    claim: Claim,
+    claim: Lease,
     mut chunks: impl Stream<Item = io::Result<Bytes>> + Send + Unpin + 'static,
 ) -> Body {
     // `None` marks the end, so that a response that broke off cannot pass for a whole one.
@@ -153,13 +160,14 @@ impl Write for ChunkWriter {
 #[cfg(test)]
 mod tests {
     use axum::body::to_bytes;
+    use tidelog_fair::Party;
 
     use super::*;
-    use crate::limits::room::Room;
+    use crate::limits::pool;
 
     #[tokio::test(start_paused = true)]
     async fn slow_response_breaks_off_only_if_another_request_waits() {
-        let room = Room::new(1, 1);
+        let room = pool(1);
         let parts = || {
             vec![
                 Bytes::from(vec![1; 100_000]),
@@ -167,12 +175,12 @@ mod tests {
                 vec![2; 100_000].into(),
             ]
         };
-        let alone = of_parts(room.take(&None, 1).await, parts());
+        let alone = of_parts(room.take(&Party::Brokers, 1).await, parts());
         tokio::time::sleep(100 * MAX_PAUSE).await;
         assert_eq!(to_bytes(alone, usize::MAX).await.unwrap(), parts().concat());
 
-        let in_the_way = of_parts(room.take(&None, 1).await, parts());
-        let _next = tokio::time::timeout(2 * MAX_PAUSE, room.take(&None, 1))
+        let in_the_way = of_parts(room.take(&Party::Brokers, 1).await, parts());
+        let _next = tokio::time::timeout(2 * MAX_PAUSE, room.take(&Party::Brokers, 1))
             .await
             .unwrap();
         assert!(to_bytes(in_the_way, usize::MAX).await.is_err());

@@ -60,7 +60,11 @@ impl Ledger {
         }
     }
 
-    fn first_place(&self) -> Option<(usize, u64)> {
+    pub(super) fn held_by(&self, party: &Party) -> usize {
+        self.accounts.get(party).map_or(0, |account| account.held)
+    }
+
+    pub(super) fn first_place(&self) -> Option<(usize, u64)> {
         self.line.keys().next().copied()
     }
 

@@ -10,12 +10,12 @@ use axum::body::{Body, HttpBody};
 use axum::http::{HeaderMap, StatusCode, header};
 use flate2::bufread::MultiGzDecoder;
 use futures::StreamExt;
+use tidelog_fair::Lease;
 
 use super::lines::{Lines, MAX_RECORDS};
 use crate::api::input::too_large;
 use crate::error::ApiError;
 use crate::limits::MIB;
-use crate::limits::room::Claim;
 use crate::limits::transfer::Transfer;
 use crate::sessions::Session;
 
@@ -30,7 +30,7 @@ const RECORD_BYTES: usize = 512;
 /// A body whose records are all valid.
 pub(super) struct Upload {
     pub(super) lines: Arc<Lines>,
-    pub(super) claim: Option<Claim>,
+    pub(super) claim: Option<Lease>,
 }
 
 impl Upload {
@@ -69,7 +69,7 @@ impl Upload {
             .parser
             .run(move |_| {
                 let lines = Lines::check(if is_gzip { inflate(&bytes)? } else { bytes })?;
-                claim.keep(cost(lines.size_bytes(), lines.count()));
+                claim.shrink_to(cost(lines.size_bytes(), lines.count()));
                 Ok(Self {
                     lines: Arc::new(lines),
                     claim: Some(claim),
@@ -100,11 +100,11 @@ fn is_gzip(headers: &HeaderMap) -> Result<bool, ApiError> {
 }
 
 /// Reads a body. Returns the claim from `take` too, unless the body is small.
-async fn collect<F: Future<Output = Claim>>(
+async fn collect<F: Future<Output = Lease>>(
     body: Body,
     announced: usize,
     take: impl Fn() -> F,
-) -> Result<(Vec<u8>, Option<Claim>), ApiError> {
+) -> Result<(Vec<u8>, Option<Lease>), ApiError> {
     let (mut chunks, mut bytes) = (body.into_data_stream(), Vec::new());
     let mut transfer: Option<Transfer> = None;
     loop {

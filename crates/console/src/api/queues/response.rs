@@ -8,10 +8,10 @@ use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use tidelog_client::EncodedRecord;
 use tidelog_client::{Error, ErrorCode, Header, QueueRecord};
+use tidelog_fair::Lease;
 use tidelog_toolkit::schemas::JsonParts;
 
 use crate::error::ApiError;
-use crate::limits::room::Claim;
 use crate::limits::transfer::{self, CHUNK_BYTES, THREAD_BYTES};
 use crate::sessions::Session;
 
@@ -90,7 +90,7 @@ pub(super) async fn decode<R: EncodedRecord + Send + 'static>(
 /// large, so a thread writes a large one while it is sent. `room` is awaited only for that thread.
 pub(in crate::api) async fn with_records(
     bytes: usize,
-    room: impl Future<Output = Claim>,
+    room: impl Future<Output = Lease>,
     write: impl FnOnce(&mut dyn Write) -> io::Result<()> + Send + 'static,
 ) -> Response {
     let body = if bytes <= CHUNK_BYTES {
@@ -99,7 +99,7 @@ pub(in crate::api) async fn with_records(
         Body::from(json)
     } else {
         let mut claim = room.await;
-        claim.keep(bytes.max(THREAD_BYTES));
+        claim.shrink_to(bytes.max(THREAD_BYTES));
         transfer::of_writer(claim, write)
     };
     ([(header::CONTENT_TYPE, "application/json")], body).into_response()

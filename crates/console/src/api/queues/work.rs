@@ -11,6 +11,7 @@ use axum::response::Response;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tidelog_client::{Acknowledgement, Outcome, ReceiveOptions};
+use tidelog_fair::{Lease, Party};
 use tidelog_toolkit::queue::json::{ShownHindrance, ShownMessage};
 use tidelog_toolkit::units;
 use tokio::time::{Instant, timeout};
@@ -19,7 +20,6 @@ use super::response::{MAX_LIST_BYTES, bytes_of, for_queue, with_records};
 use crate::api::input::{MAX_ROWS, MAX_WAIT, Object, PathParts};
 use crate::api::records::now_ms;
 use crate::error::ApiError;
-use crate::limits::room::{Claim, User};
 use crate::limits::transfer::THREAD_BYTES;
 use crate::limits::{Limits, MIB};
 use crate::sessions::{CHANGE_TIMEOUT, Session};
@@ -82,14 +82,16 @@ struct PollResult<'a> {
 }
 
 /// Waits until a poll may begin. While large messages pile up, it would only have to return one.
-async fn admit(limits: &Limits, user: &User) -> Claim {
+async fn admit(limits: &Limits, user: &Party) -> Lease {
     let turn = limits.polls.take(user, 1).await;
-    limits.large_messages.wait_for_share(user, SPARE_BYTES).await;
+    if limits.large_messages.held_by(user) > 0 {
+        drop(limits.large_messages.take(user, SPARE_BYTES).await);
+    }
     turn
 }
 
 /// Counts a poll's messages if they are large. They are in memory already, so they cannot wait.
-fn hold(limits: &Limits, user: &User, bytes: usize) -> Result<Option<Claim>, ApiError> {
+fn hold(limits: &Limits, user: &Party, bytes: usize) -> Result<Option<Lease>, ApiError> {
     if bytes <= SMALL_BYTES {
         return Ok(None);
     }
@@ -251,7 +253,7 @@ mod tests {
     #[tokio::test]
     async fn waiting_large_messages_stop_only_their_users_polls() {
         let limits = Limits::new();
-        let (eve, ada): (User, User) = ("eve".parse().ok(), "ada".parse().ok());
+        let [eve, ada] = ["eve", "ada"].map(|name| Party::User(name.parse().unwrap()));
         let held: Vec<_> = (0..96)
             .filter_map(|_| hold(&limits, &eve, 15 * MIB).ok())
             .collect();

@@ -5,11 +5,11 @@ use std::time::Duration;
 use axum::body::Body;
 use bytes::Bytes;
 use tidelog_client::{ConsumedRecord, StoredBatch, TopicDescription};
+use tidelog_fair::Lease;
 use tokio::time::Instant;
 
 use super::source::TopicSource;
 use crate::error::ApiError;
-use crate::limits::room::Claim;
 use crate::limits::{MIB, transfer, work};
 use crate::records::sweep::{first_from, rendered};
 use crate::records::{ReadError, Render};
@@ -23,7 +23,7 @@ const MAX_RENDERED_BYTES: usize = 2 * MIB;
 /// A record, with room for the batch that it keeps in memory.
 pub(in crate::api) struct SingleRecord {
     pub(in crate::api) record: ConsumedRecord,
-    claim: Claim,
+    claim: Lease,
     batch_bytes: usize,
 }
 
@@ -60,7 +60,7 @@ impl SingleRecord {
 
     /// Returns a body with the record's value.
     pub(in crate::api) fn value(mut self) -> Body {
-        self.claim.keep(self.batch_bytes);
+        self.claim.shrink_to(self.batch_bytes);
         transfer::of_parts(self.claim, self.record.value.into_iter().collect())
     }
 
@@ -79,12 +79,12 @@ impl SingleRecord {
         })
         .await?;
         if let Some(json) = json {
-            single.claim.keep(json.len());
+            single.claim.shrink_to(json.len());
             return Ok(transfer::of_parts(single.claim, vec![head, json.into(), tail]));
         }
         single
             .claim
-            .keep((single.batch_bytes + parts.size_bytes()).max(transfer::THREAD_BYTES));
+            .shrink_to((single.batch_bytes + parts.size_bytes()).max(transfer::THREAD_BYTES));
         Ok(transfer::of_writer(single.claim, move |out| {
             out.write_all(&head)?;
             render(&single.record, &parts, out)?;

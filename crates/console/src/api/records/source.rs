@@ -8,11 +8,11 @@ use tidelog_client::{
     Admin, Excerpt, OffsetAt, PartitionIndex, StoredBatch, TopicDescription, TopicId, TopicName,
     TopicPartition,
 };
+use tidelog_fair::{Lease, Pool};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::error::ApiError;
-use crate::limits::room::{Claim, Room};
 use crate::limits::{MIB, work};
 use crate::records::cursor::Place;
 use crate::records::{Batch, ReadError, Source, Visitor};
@@ -31,7 +31,7 @@ pub(in crate::api) struct TopicSource<'a> {
     pub(super) name: TopicName,
     pub(super) id: TopicId,
     /// A search's turn, and the single fetch that it may have at a time.
-    search: Option<(Arc<Claim>, Room)>,
+    search: Option<(Arc<Lease>, Pool)>,
     patient_until: Instant,
 }
 
@@ -42,9 +42,9 @@ struct Job<V> {
     next: Option<StoredBatch>,
     later: Excerpt,
     read_bytes: usize,
-    large: Option<Claim>,
-    _fetch: Claim,
-    _turn: Option<Arc<Claim>>,
+    large: Option<Lease>,
+    _fetch: Lease,
+    _turn: Option<Arc<Lease>>,
 }
 
 impl<'a> TopicSource<'a> {
@@ -65,8 +65,8 @@ impl<'a> TopicSource<'a> {
     }
 
     /// Paces the reads, and keeps them out of the way of requests without a filter.
-    pub(super) fn search_in(&mut self, turn: Claim) {
-        self.search = Some((Arc::new(turn), Room::new(1, 1)));
+    pub(super) fn search_in(&mut self, turn: Lease) {
+        self.search = Some((Arc::new(turn), crate::limits::pool(1)));
     }
 
     /// Returns the offset of each place.
@@ -116,7 +116,7 @@ impl<'a> TopicSource<'a> {
         partition: u32,
         offset: u64,
         max_bytes: u32,
-    ) -> Result<(Excerpt, Claim), ReadError> {
+    ) -> Result<(Excerpt, Lease), ReadError> {
         let (Session { limits, user, .. }, partition) = (self.session, self.partition(partition));
         let room = self.search.as_ref().map_or(&limits.fetches, |(_, own)| own);
         loop {
