@@ -60,10 +60,12 @@ groups:
           summary: The cluster has no metadata leader. Start a majority of the voters.
           docs: docs/operating/troubleshooting.md#a-broker-never-becomes-ready
 
+      # A disk with a bucket is meant to fill up to its eviction mark.
       - alert: TidelogDiskFillsUp
         expr: >-
           tidelog_disk_free_bytes < tidelog_disk_reserve_bytes
           or predict_linear(tidelog_disk_free_bytes[6h], 86400) < tidelog_disk_reserve_bytes
+          unless tidelog_disk_free_bytes > 0.9 * (tidelog_disk_eviction_mark_bytes > 0)
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -137,6 +139,34 @@ groups:
           summary: A queue has dropped records, and no user asked for that. The brokers' logs name it.
           docs: docs/using/queues.md#dropped-messages
 
+      - alert: TidelogQueueBacklogOld
+        expr: max by (job, sharegroup) (tidelog_sharegroup_oldest_seconds > 3600 and tidelog_sharegroup_available > 0)
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: A queue has records that have waited for over an hour. Start or add workers.
+          docs: docs/operating/troubleshooting.md#a-queue-stands
+
+      # A series appears with its first drop, which `increase` alone would miss.
+      - alert: TidelogQueueDropsLetters
+        expr: >-
+          max by (job, sharegroup) (
+          increase(tidelog_sharegroup_drops_total{reason=~"no_route|target_full|circle|letter_failed"}[1h]) > 0
+          or tidelog_sharegroup_drops_total{reason=~"no_route|target_full|circle|letter_failed"}
+          unless last_over_time(tidelog_sharegroup_drops_total[1h] offset 1h))
+        labels: {severity: warning}
+        annotations:
+          summary: A queue has dropped dead letters, because no queue took them.
+          docs: docs/using/queues.md#dropped-messages
+
+      - alert: TidelogConnectionsRefused
+        expr: sum by (job) (rate(tidelog_connections_refused_total{reason=~"connections|address|user"}[5m])) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A broker has no room for more connections. See `tidelog connection list`.
+          docs: docs/operating/operations.md#connections
+
       - alert: TidelogQueueListFull
         expr: max by (job, sharegroup) (tidelog_sharegroup_list_full) > 0
         for: 5m
@@ -207,7 +237,7 @@ groups:
 
       - alert: TidelogShareReached
         expr: >-
-          rate(tidelog_shared_shortages_total{limit=~"request_bytes|response_bytes|polls|share_members|groups|group_bytes|topics|partitions|queues|queue_partitions|schemas|schema_(bytes|subjects|versions)"}[5m]) > 0
+          rate(tidelog_shared_shortages_total{limit=~"request_bytes|response_bytes|stored_bytes|polls|share_members|groups|group_bytes|topics|partitions|queues|queue_partitions|schemas|schema_(bytes|subjects|versions)"}[5m]) > 0
         for: 15m
         labels: {severity: warning}
         annotations:

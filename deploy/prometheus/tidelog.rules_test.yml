@@ -140,6 +140,52 @@ tests:
         exp_samples:
           - {labels: '{alertname="TidelogDiskFillsUp", job="tidelog", instance="a"}', value: 1}
 
+  - name: A disk that fills to its eviction mark
+    interval: 1m
+    input_series:
+      - {series: 'up{job="tidelog", instance="a"}', values: 1x60}
+      - {series: 'tidelog_disk_free_bytes{job="tidelog", instance="a"}', values: 1000000-1000x60}
+      - {series: 'tidelog_disk_reserve_bytes{job="tidelog", instance="a"}', values: 2000x60}
+      - {series: 'tidelog_disk_eviction_mark_bytes{job="tidelog", instance="a"}', values: 200000x60}
+    promql_expr_test:
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 45m
+        exp_samples: []
+
+  - name: QueueBacklogOld
+    interval: 1m
+    input_series:
+      - {series: 'up{job="tidelog", instance="a"}', values: 1x60}
+      - {series: 'tidelog_sharegroup_oldest_seconds{job="tidelog", instance="a", sharegroup="jobs"}', values: 3000+60x60}
+      - {series: 'tidelog_sharegroup_available{job="tidelog", instance="a", sharegroup="jobs"}', values: 5x60}
+    promql_expr_test:
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 45m
+        exp_samples:
+          - {labels: '{alertname="TidelogQueueBacklogOld", job="tidelog", sharegroup="jobs"}', value: 1}
+
+  - name: QueueDropsLetters
+    interval: 1m
+    input_series:
+      - {series: 'up{job="tidelog", instance="a"}', values: 1x60}
+      - {series: 'tidelog_sharegroup_drops_total{job="tidelog", instance="a", sharegroup="jobs", reason="target_full"}', values: _x30 1x30}
+    promql_expr_test:
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 45m
+        exp_samples:
+          - {labels: '{alertname="TidelogQueueDropsLetters", job="tidelog", sharegroup="jobs"}', value: 1}
+
+  - name: ConnectionsRefused
+    interval: 1m
+    input_series:
+      - {series: 'up{job="tidelog", instance="a"}', values: 1x60}
+      - {series: 'tidelog_connections_refused_total{job="tidelog", instance="a", reason="user"}', values: 0+1x60}
+    promql_expr_test:
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 45m
+        exp_samples:
+          - {labels: '{alertname="TidelogConnectionsRefused", job="tidelog"}', value: 1}
+
   - name: DiskSick
     interval: 1m
     input_series:

@@ -31,6 +31,7 @@ pub enum FindingKind {
     QueueHoldsRetention,
     QueueWithoutOwner,
     QueueLostRecords,
+    QueueStands,
     QueueWithoutWorkers,
     QueuesNotChecked,
     SignOnFails,

@@ -114,11 +114,17 @@ async fn every_panel_and_rule_finds_its_metrics_at_a_secure_broker() -> Result<(
         .create_queue(NewQueue::new("payment", ["orders"]))
         .await?;
     client
+        .admin()
+        .create_queue(NewQueue::new("unwanted", ["orders"]))
+        .await?;
+    client
         .producer()
         .build()
         .await?
         .send(Record::to("orders").value("v"))
         .await?;
+    // Drops have a series only after the first.
+    client.admin().purge_queue("unwanted").await?;
     let member = client.group("billing").topics(["orders"]);
     let mut member = member.auto_offset_reset(OffsetReset::Earliest).build().await?;
     let record = member.recv().await?;

@@ -31,4 +31,5 @@ mod view;
 pub use host::{Change, DiskState, Host, LocalBatches, LogError};
 pub use schedule::run;
 pub use settings::Settings;
+pub use space::eviction_mark;
 pub use status::Status;

@@ -39,14 +39,17 @@ pub(super) struct Shortage {
     pub(super) faults: BTreeMap<TopicIdPartition, (u64, Fault)>,
 }
 
-/// Returns the bytes that a disk must free: by default none until it is 80 % full, then 2 % more.
-fn excess_bytes(disk: DiskState) -> u64 {
+/// Returns the free space below which a disk evicts: by default a fifth of it.
+pub fn eviction_mark(disk: DiskState) -> u64 {
     let headroom = (disk.total_bytes / 2).min(HEADROOM_BYTES);
-    let wanted = disk
-        .keep_free_bytes
+    disk.keep_free_bytes
         .unwrap_or((disk.total_bytes / 5).max(headroom))
-        .max(disk.reserve_bytes.saturating_mul(2));
-    match wanted.saturating_sub(disk.free_bytes) {
+        .max(disk.reserve_bytes.saturating_mul(2))
+}
+
+/// Returns the bytes that a disk must free: none until its mark, and then 2 % more.
+fn excess_bytes(disk: DiskState) -> u64 {
+    match eviction_mark(disk).saturating_sub(disk.free_bytes) {
         0 => 0,
         lacking => lacking.saturating_add(disk.total_bytes / 50),
     }

@@ -95,6 +95,7 @@ impl MetricsCollector {
             metadata_index: self.metadata.applied_index().0,
             disk_free_bytes: self.disk.free_bytes(),
             disk_reserve_bytes: self.disk.reserve_bytes(),
+            disk_eviction_mark_bytes: self.replicas.eviction_mark().unwrap_or(0),
             disk_hangs: self.hanging.borrow().is_some().into(),
             clock_skew_seconds: self.replicas.clock().skew_ms() / 1000,
             schemas: image.schemas.schemas().len() as u64,

@@ -102,6 +102,7 @@ pub struct Snapshot {
     pub disk_free_bytes: u64,
     /// Free space below which produce requests are refused, in bytes.
     pub disk_reserve_bytes: u64,
+    pub disk_eviction_mark_bytes: u64,
     /// 1 while this broker's disk is stalled, otherwise 0.
     pub disk_hangs: u64,
     /// Offset of this machine's clock from the cluster time. Positive if the clock is ahead.
@@ -131,6 +132,7 @@ struct Gauges {
     metadata_index: Gauge,
     disk_free: Gauge,
     disk_reserve: Gauge,
+    disk_eviction_mark: Gauge,
     disk_hangs: Gauge,
     clock_skew: Gauge,
     slow_disks: Gauge,
@@ -331,6 +333,11 @@ impl Gauges {
                 &self.disk_reserve,
             ),
             (
+                "disk_eviction_mark_bytes",
+                "Free space that eviction to the bucket keeps, or 0",
+                &self.disk_eviction_mark,
+            ),
+            (
                 "disk_free_bytes",
                 "Free space on the data directory's disk",
                 &self.disk_free,
@@ -395,6 +402,7 @@ impl Gauges {
             (&self.metadata_index, snapshot.metadata_index),
             (&self.disk_free, snapshot.disk_free_bytes),
             (&self.disk_reserve, snapshot.disk_reserve_bytes),
+            (&self.disk_eviction_mark, snapshot.disk_eviction_mark_bytes),
             (&self.disk_hangs, snapshot.disk_hangs),
             (&self.clock_skew, snapshot.clock_skew_seconds.cast_unsigned()),
             (&self.slow_disks, snapshot.slow_disk_brokers),

@@ -33,6 +33,16 @@ const MAX_ENTRIES_PER_COMMAND: usize = 1024;
 type Proposal = (ArchiveEntry, oneshot::Sender<bool>);
 
 impl ReplicaManager {
+    /// Returns the free space that eviction keeps, in bytes, if this broker has a bucket.
+    pub fn eviction_mark(&self) -> Option<u64> {
+        self.context.bucket.get()?;
+        let keep_free_bytes = *self.context.tier.keep_free_bytes.lock();
+        Some(tier::eviction_mark(DiskState {
+            keep_free_bytes,
+            ..self.disk()?
+        }))
+    }
+
     /// Call this at most once, before any task starts.
     pub fn set_bucket(&self, bucket: Bucket, keep_free_bytes: Option<u64>) {
         *self.context.tier.keep_free_bytes.lock() = keep_free_bytes;

@@ -1,12 +1,13 @@
 //! Finds the queues that need attention. They leave the cluster healthy, because the cure lies with
 //! their workers or settings.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 
 use futures::StreamExt;
 use tidelog_client::{Admin, Hindrance, QueueSummary};
 use tidelog_types::HindranceKind;
 use tidelog_types::advice::{Explanation, HasAdvice};
+use tidelog_types::setting::queue::{DEAD_LETTER_EXCHANGE, TIME_TO_LIVE_MS};
 
 use super::{HealthFinding, sentence};
 use crate::FindingKind;
@@ -15,8 +16,12 @@ use crate::units::rough_duration;
 /// The first feature level that has queues.
 pub const FEATURE_LEVEL: u32 = 4;
 const MAX_CONCURRENT_REQUESTS: usize = 16;
+/// Age of the oldest record from which a queue may stand.
+const OLD_BACKLOG_MS: i64 = 15 * 60 * 1000;
+/// Maximum number of queues with such a backlog that are looked at, the oldest first.
+const MAX_LOOKS: usize = 64;
 
-/// Returns the queues that are held up, and those that hold a record for more than twice its
+/// Returns the queues that are held up or stand, and those that hold a record for over twice its
 /// topic's `retention.ms`. A topic that cannot be described is not judged.
 pub async fn findings(admin: &Admin, queues: &[QueueSummary]) -> Vec<HealthFinding> {
     let holding: Vec<&QueueSummary> = queues.iter().filter(|queue| holds_records(queue)).collect();
@@ -37,7 +42,70 @@ pub async fn findings(admin: &Admin, queues: &[QueueSummary]) -> Vec<HealthFindi
         let age_ms = now_ms.saturating_sub(oldest_ms?);
         (age_ms / 2 > retention_ms).then(|| long_hold(queue, age_ms))
     });
-    queues.iter().filter_map(held_up).chain(overdue).collect()
+    let mut found: Vec<_> = queues.iter().filter_map(held_up).chain(overdue).collect();
+    // A dead-letter queue needs no workers.
+    let letters = queues.iter().filter_map(|queue| queue.dead_letter_topic.as_ref());
+    let known: HashSet<_> = found
+        .iter()
+        .filter_map(|one| one.queue.as_ref())
+        .chain(letters)
+        .collect();
+    let mut old: Vec<_> = queues
+        .iter()
+        .filter(|queue| !known.contains(&queue.name) && backlog_age_ms(queue, now_ms).is_some())
+        .collect();
+    old.sort_by_key(|queue| queue.oldest_timestamp_ms);
+    let looks = old
+        .into_iter()
+        .take(MAX_LOOKS)
+        .map(|queue| standstill(admin, queue, now_ms));
+    found.extend(all(looks.collect()).await.into_iter().flatten());
+    found
+}
+
+/// Returns the age of an old backlog.
+fn backlog_age_ms(queue: &QueueSummary, now_ms: i64) -> Option<i64> {
+    let (age_ms, counts) = (now_ms.saturating_sub(queue.oldest_timestamp_ms?), queue.counts?);
+    (age_ms >= OLD_BACKLOG_MS && counts.available > 0).then_some(age_ms)
+}
+
+/// Reports a queue that has finished no record in its last minutes, whether it has workers or not.
+async fn standstill(admin: &Admin, queue: &QueueSummary, now_ms: i64) -> Option<HealthFinding> {
+    let details = admin.queue_details(&queue.name).await.ok()?;
+    let has = |name| {
+        details
+            .description
+            .configs
+            .iter()
+            .any(|own| own.name == name && !own.value.is_empty())
+    };
+    // Such a queue only delays its messages.
+    let is_timer = queue.worker_count == 0 && has(DEAD_LETTER_EXCHANGE) && has(TIME_TO_LIVE_MS);
+    if is_timer
+        || details
+            .history
+            .iter()
+            .chain(&details.rates)
+            .any(|rates| rates.accepted > 0.0)
+    {
+        return None;
+    }
+    let (name, age) = (&queue.name, rough_duration(backlog_age_ms(queue, now_ms)?));
+    let effect = format!("its oldest record is {age} old, and none has been accepted lately");
+    let action = match queue.worker_count {
+        0 => "start its workers, or delete the queue",
+        _ => "look for workers that hang or fail",
+    };
+    Some(HealthFinding {
+        brief: format!("queue \"{name}\" stands: {effect}; {action}"),
+        queue: Some(name.clone()),
+        ..HealthFinding::warning(
+            FindingKind::QueueStands,
+            format!("Queue \"{name}\" stands"),
+            sentence(&effect),
+            sentence(action),
+        )
+    })
 }
 
 async fn all<T>(lookups: Vec<impl Future<Output = T>>) -> Vec<T> {

@@ -24,7 +24,13 @@ pub(in crate::api) async fn findings(session: &Session) -> Vec<HealthFinding> {
         let listed = session.queues().await?;
         let all: Vec<_> = listed.iter().map(|queue| queue.summary.clone()).collect();
         let mut found = queues::findings(&session.admin(), &all).await;
-        found.extend(unattended(&all, now_ms()));
+        let more: Vec<_> = unattended(&all, now_ms()).collect();
+        let lacks_workers = |queue| {
+            more.iter()
+                .any(|one| one.name == FindingKind::QueueWithoutWorkers && one.queue == queue)
+        };
+        found.retain(|one| one.name != FindingKind::QueueStands || !lacks_workers(one.queue.clone()));
+        found.extend(more);
         found.truncate(MAX_FINDINGS);
         Ok::<_, tidelog_client::Error>(found)
     };
