@@ -71,7 +71,7 @@ pub(crate) struct MeasureArgs {
     /// The measurement to run: footprint | throughput | kafka | librdkafka | transactions |
     /// failover | kills | queue | backlog | routing | overtake | rebalance | storm | groups |
     /// partitions | offsets | snapshots | retention | purge | turnover | erasure | compaction |
-    /// week | crowd | librdkafka-latency | amqp
+    /// week | crowd | states | librdkafka-latency | amqp
     what: String,
     /// Passed on, e.g. --seconds 60
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]

@@ -58,12 +58,16 @@ pub struct Crowd {
 
 /// Limits a cluster's first broker to 1 GiB. It leaves no core file if it exceeds that.
 pub fn cap_memory(cluster: &Cluster) -> Result<()> {
+    cap_memory_at(cluster, CAP_BYTES)
+}
+
+pub fn cap_memory_at(cluster: &Cluster, bytes: u64) -> Result<()> {
     let pid = cluster.brokers()[0]
         .pid()
         .and_then(|pid| Pid::from_raw(pid as i32));
     let cap = Rlimit {
-        current: Some(CAP_BYTES),
-        maximum: Some(CAP_BYTES),
+        current: Some(bytes),
+        maximum: Some(bytes),
     };
     prlimit(Some(pid.context("the broker does not run")?), Resource::Data, cap)?;
     prlimit(

@@ -36,7 +36,10 @@ impl Test {
     /// True if the test looks for the `tidelog` program in its environment.
     pub(super) fn starts_brokers(&self) -> bool {
         (self.folder == "tests" && self.target != "--lib")
-            || (self.folder == "proving" && self.name.starts_with("crowd::"))
+            || (self.folder == "proving"
+                && ["crowd::", "states::"]
+                    .iter()
+                    .any(|own| self.name.starts_with(own)))
     }
 }
 

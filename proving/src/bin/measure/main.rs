@@ -23,6 +23,7 @@ mod schemas;
 mod security;
 mod sick;
 mod space;
+mod states;
 mod steady;
 mod table;
 mod throughput;
@@ -193,6 +194,8 @@ enum Measurement {
     Console(console::Options),
     /// How long a user waits while another sends the costliest requests of each call
     Crowd(crowd::Options),
+    /// A broker's memory, and another user's wait, with each costly thing that a user can store
+    States(states::Options),
     /// How soon new coordinators serve 500 groups with 10 million commits
     Offsets,
     /// Commit latency while the coordinator snapshots its state to trim its log
@@ -301,6 +304,7 @@ async fn run() -> Result<()> {
         Measurement::Security => security::measure().await,
         Measurement::Console(options) => console::measure(&options).await,
         Measurement::Crowd(options) => crowd::measure(&options).await,
+        Measurement::States(options) => states::measure(&options).await,
         Measurement::Offsets => groups::loading::measure().await,
         Measurement::Snapshots => groups::snapshots::measure().await,
         Measurement::Retention => space::cut::measure().await,
