@@ -3,6 +3,7 @@
 /**
  * The object that `app.js` gives to a screen.
  * @typedef {object} Page
+ * @property {string | null | undefined} user The user who is logged in.
  * @property {boolean} mayChange False in a read-only console.
  * @property {(operation: string, resource: Resource) => boolean} may True if this change will work.
  * @property {(operation: string, resource: Resource) => Promise<boolean>} has Waits for the rights.
