@@ -143,6 +143,7 @@ await audit(page, 'user');
 await visit('quotas');
 await press(page, 'button', 'New quota');
 await type(page, 'User, or', 'billing');
+await type(page, 'Stored', '1GiB');
 await type(page, 'Fetch', '2MiB\n');
 await sees(page, '2 MiB/s');
 await audit(page, 'quotas');
@@ -150,6 +151,11 @@ await press(page, 'button', 'Change the default quota');
 await type(page, 'Fetch', '\n');
 await page.getByText('default for each user').waitFor({ state: 'detached' });
 assert.deepEqual(JSON.parse(tidelog('quota list -o json')), [
-  { user: 'billing', produce_bytes_per_second: 10 << 20, fetch_bytes_per_second: 2 << 20 },
+  {
+    user: 'billing',
+    produce_bytes_per_second: 10 << 20,
+    fetch_bytes_per_second: 2 << 20,
+    stored_bytes: 1 << 30,
+  },
 ]);
 await finish();

@@ -9,10 +9,12 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::json;
+use tidelog_tests::amqp::client::{AmqpClient, Login};
+use tidelog_tests::amqp::methods::{Flag, consume, declare, prefetch};
 use tidelog_tests::cluster::{Broker, Cluster, Layout, READY, binary};
 use tidelog_tests::kafka::java::{ClassPath, QUICK};
 use tidelog_tests::kafka::node;
-use tidelog_tests::{compose, issuer, ports, secure, sqs, wait};
+use tidelog_tests::{amqp, compose, issuer, ports, secure, sqs, wait};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::process::Command;
 
@@ -123,6 +125,23 @@ async fn moves_and_a_retiring_broker_are_followed_and_steered() -> Result<()> {
 #[tokio::test]
 async fn users_are_shown_and_buttons_follow_their_rights() -> Result<()> {
     run("rights", secure::start(1, &[]).await?).await
+}
+
+#[tokio::test]
+async fn connections_are_shown_and_closed_as_far_as_rights_allow() -> Result<()> {
+    let (cluster, mut clients) = (secure::start(1, &amqp::LISTEN).await?, Vec::new());
+    let address = amqp::address(&cluster.brokers()[0])?;
+    for (user, count) in [("ada", 7), ("billing", 9)] {
+        secure::create_user(&cluster, user, &[("all", "topic:*"), ("all", "group:*")])?;
+        let token = secure::admin(&cluster).ok(&["token", "create", user])?;
+        let mut client = AmqpClient::open(&address, None, Login::Password(user, token.trim())).await?;
+        client
+            .call_all([declare(user, Flag::Durable), prefetch(count), consume(user)])
+            .await?;
+        client.put("", user, "job").await?;
+        clients.push(client);
+    }
+    run("connections", cluster).await
 }
 
 #[tokio::test]
