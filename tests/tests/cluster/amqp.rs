@@ -4,6 +4,7 @@ mod across;
 mod ends;
 mod failures;
 mod listener;
+mod neighbours;
 mod seams;
 
 use anyhow::{Context, Result};
