@@ -62,7 +62,11 @@ impl OpenStream {
     }
 }
 
-async fn get(mut io: impl AsyncRead + AsyncWrite + Unpin, path: &str, authorization: &str) -> String {
+pub(super) async fn get(
+    mut io: impl AsyncRead + AsyncWrite + Unpin,
+    path: &str,
+    authorization: &str,
+) -> String {
     let header = if authorization.is_empty() {
         String::new()
     } else {

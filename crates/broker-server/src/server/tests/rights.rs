@@ -3,6 +3,7 @@
 mod amqp_calls;
 mod amqp_copies;
 mod amqp_site;
+mod audit;
 mod cluster;
 mod grpc_calls;
 mod job_queues;

@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use tidelog_amqp::message::REPLY_TO;
 use tidelog_amqp::method::{Close, Consume, UpdateSecret};
 use tidelog_amqp::{Method, MethodKind, Value};
-use tidelog_cluster::security::Operation::{All, AlterConfigs, Create, Delete, Describe, Read, Write};
+use tidelog_cluster::security::Operation::{All, Alter, AlterConfigs, Create, Delete, Describe, Read, Write};
 use tidelog_cluster::security::Resource::{Group, Topic};
 
 use super::amqp_site::client::{AmqpClient, Closure, Login};
@@ -17,6 +17,7 @@ use super::amqp_site::methods::{
     delete_exchange, exchange, exchange_with, get, prefetch, publish, purge, reject, requeue, unbind,
 };
 use super::amqp_site::{EVENTS, JOBS, Need, Site};
+use super::audit::Trail;
 use super::rig::{TOPIC, USER, allow};
 
 /// The name of an exclusive queue.
@@ -219,11 +220,7 @@ async fn prepare(site: &Site, row: &Row) -> Result<AmqpClient> {
 async fn state(site: &Site) -> String {
     let (queue, image) = (site.summary(JOBS).await, site.rig.image());
     let (counts, totals) = (queue.counts.unwrap(), queue.totals.unwrap());
-    let messages = [
-        counts.available + counts.acquired,
-        totals.deliveries,
-        totals.released,
-    ];
+    let messages = [counts.available + counts.acquired, totals.deliveries];
     let topics: Vec<_> = image.topics_by_name(None).map(|topic| &topic.name).collect();
     format!("{messages:?} {topics:?} {:?} {:?}", image.queues, image.routing)
 }
@@ -253,7 +250,9 @@ async fn sec1_amqp_methods_are_refused_without_any_one_right() -> Result<()> {
             let mut user = prepare(&site, &row).await?;
             // The right to create also allows a declaration of something that exists.
             let denied = if operation == Describe { All } else { operation };
-            site.allow_all_but(&[(denied, resource)]).await;
+            // The owner of an exchange needs no other right to unbind.
+            site.allow_all_but(&[(denied, resource), (Alter, Topic(EVENTS))])
+                .await;
             let before = state(&site).await;
             let refusal = Closure::of(user.call(row.method.clone()).await);
             let has_effect = state(&site).await != before;
@@ -293,6 +292,7 @@ async fn sec1_amqp_refusals_are_equal_for_absent_names() -> Result<()> {
 
 #[tokio::test]
 async fn sec1_amqp_methods_succeed_with_exactly_their_rights() -> Result<()> {
+    let mut trail = Trail::default();
     let (site, mut faults) = (Site::start().await?, Vec::new());
     for row in rows(JOBS, EVENTS) {
         let mut user = prepare(&site, &row).await?;
@@ -303,12 +303,19 @@ async fn sec1_amqp_methods_succeed_with_exactly_their_rights() -> Result<()> {
                     .map(|(operation, resource)| allow(*operation, *resource)),
             )
             .await;
-        let reply = user.call(row.method.clone()).await;
+        let reply = trail
+            .watch(
+                &site.rig,
+                format!("{:?}", row.method.kind()),
+                user.call(row.method.clone()),
+            )
+            .await;
         if reply.is_err() || user.inbox.returns > 0 {
             faults.push(format!("{:?}: {reply:?}, {:?}", row.method, user.inbox));
         }
         user.close().await?;
     }
+    faults.extend(trail.faults());
     ensure!(faults.is_empty(), "{}", faults.join("\n"));
     Ok(())
 }

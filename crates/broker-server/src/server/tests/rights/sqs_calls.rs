@@ -11,6 +11,7 @@ use tidelog_cluster::security::Operation::{
 };
 use tidelog_cluster::security::Resource::{self, Group, Topic};
 
+use super::audit::Trail;
 use super::rig::{ADMIN, Rig, TOPIC, USER, allow, deny};
 use super::sqs_client::{Sqs, url};
 
@@ -300,6 +301,7 @@ async fn sec1_sqs_refusals_are_equal_for_absent_queues() {
 
 #[tokio::test]
 async fn sec1_sqs_actions_succeed_with_exactly_their_rights() {
+    let mut trail = Trail::default();
     let (site, mut faults) = (Site::start().await, Vec::new());
     for Row {
         action,
@@ -313,11 +315,18 @@ async fn sec1_sqs_actions_succeed_with_exactly_their_rights() {
             .chain(listed.map(|name| (Describe, Group(name))));
         let rules = needs.map(|(operation, resource)| allow(operation, resource));
         site.rig.set_rules(rules).await;
-        let (status, text) = site.user.call(action.name(), &body).await;
+        let (status, text) = trail
+            .watch(
+                &site.rig,
+                action.name().to_owned(),
+                site.user.call(action.name(), &body),
+            )
+            .await;
         let has_failed_entry = text.contains("SenderFault");
         if status != 200 || has_failed_entry || listed.is_some_and(|name| !text.contains(name)) {
             faults.push(format!("{action:?} {body}: {status} {text}"));
         }
     }
+    faults.extend(trail.faults());
     assert!(faults.is_empty(), "{}", faults.join("\n"));
 }

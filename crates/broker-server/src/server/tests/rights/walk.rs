@@ -8,6 +8,7 @@ use tidelog_cluster::security::{Operation, Permission, Resource, Rule};
 use tidelog_proto::v1;
 use tidelog_types::TopicId;
 
+use super::audit::Trail;
 use super::rig::{GROUP, Rig, TOPIC, allow};
 
 pub(super) const TRANSACTIONAL_ID: &str = "billing-1";
@@ -57,11 +58,15 @@ impl Need {
         if !matches!(self, Self::Cluster(_)) {
             denied.name = Rule::ANY_NAME.into();
         }
+        // An exchange's owner sees the queues that are bound to it.
+        let owning =
+            [Operation::Alter, Operation::Write].map(|operation| allow(operation, Resource::Topic(TOPIC)));
         let stand_ins = [Operation::Create, Operation::IdempotentWrite];
         let denied = stand_ins
             .map(|operation| allow(operation, Resource::Cluster))
             .into_iter()
-            .chain([denied]);
+            .chain([denied])
+            .chain(owning.into_iter().filter(|_| matches!(self, Self::GroupListed)));
         let denied = denied.map(|rule| Rule {
             permission: Permission::Deny,
             ..rule
@@ -220,23 +225,24 @@ pub(super) async fn faults_without_rights(rig: &Arc<Rig>, rows: &[Row]) -> Vec<S
 }
 
 /// Makes each call with exactly its rights, in the order of the table. Returns the faults: a call
-/// that is refused, or a list that lacks a name.
+/// that is refused or lacks its audit line, or a list that lacks a name.
 pub(super) async fn faults_with_rights(rig: &Arc<Rig>, rows: &[Row]) -> Vec<String> {
-    let (existing, mut faults) = (target(rig), Vec::new());
+    let (existing, mut faults, mut trail) = (target(rig), Vec::new(), Trail::default());
     for row in rows {
         rig.set_rules(row.needs.iter().map(|need| need.rule())).await;
         for version in row.versions.clone() {
-            let response = (row.call)(Target {
+            let call = (row.call)(Target {
                 version,
                 ..existing.clone()
-            })
-            .await;
+            });
+            let response = trail.watch(rig, row.name.clone(), call).await;
             let mut listed = row.needs.iter().filter_map(|need| need.listed());
             if !denials(&response).is_empty() || listed.any(|name| !response.contains(name)) {
                 faults.push(format!("{} {version} with its rights: {response}", row.name));
             }
         }
     }
+    faults.extend(trail.faults());
     faults
 }
 
