@@ -98,7 +98,7 @@ impl Consumers {
 
     pub(crate) fn keep_for(&mut self, session: SessionId, records: u64) {
         if let Some(share) = self.shares.get_mut(&session) {
-            (share.records, share.room) = (share.records + records, share.room - records);
+            (share.records, share.room) = (share.records + records, share.room.saturating_sub(records));
         }
     }
 

@@ -14,10 +14,14 @@ pub(super) struct Division<'a> {
     free: Option<u64>,
     /// Number of workers that have not had their turn.
     takers: u64,
-    /// The part that each gets at least, if it has room. Workers with little room leave others more.
+    /// The part that each gets at least, if it has room. Those with little leave others more.
     level: u64,
     /// If consumers differ in priority: for each, their room and the number of those that have any.
     ranks: BTreeMap<i32, (u64, u64)>,
+    /// The part of the worker whose turn it is.
+    part: u64,
+    /// The rest of the parts of consumers that have gained room since they asked.
+    owed: Vec<(SessionId, u64)>,
 }
 
 impl<'a> Division<'a> {
@@ -47,7 +51,7 @@ impl<'a> Division<'a> {
         let free = supply.map(|supply| supply.saturating_sub(kept));
         let rooms = shares.map(|share| share.room).filter(|room| *room > 0);
         let takers = (queue.waiters.count() + rooms.clone().count()) as u64;
-        let rooms = rooms.chain(queue.waiters.iter().map(|waiter| wanted(&waiter.acquire)));
+        let rooms = rooms.chain(queue.waiters.iter().map(|waiter| room(queue, &waiter.acquire)));
         // With fewer records than workers, the level is not worth a look at each.
         let plenty = free.filter(|free| takers > 1 && *free > takers && ranks.is_empty());
         Self {
@@ -56,6 +60,8 @@ impl<'a> Division<'a> {
             takers,
             level: plenty.map_or(0, |free| level(free, rooms.collect())),
             ranks,
+            part: 0,
+            owed: Vec::new(),
         }
     }
 
@@ -63,7 +69,7 @@ impl<'a> Division<'a> {
     pub(super) fn quota(&mut self, acquire: &Acquire) -> u64 {
         let wanted = wanted(acquire);
         let mut takers = self.takers;
-        self.takers -= 1;
+        (self.takers, self.part) = (takers - 1, 0);
         // An empty answer to a short poll means that no record is available.
         let waits = !acquire.wait.is_zero() && acquire.catch_up.is_none();
         // The supply leaves out the records that follow another of their key.
@@ -78,11 +84,19 @@ impl<'a> Division<'a> {
                 (takers, *count) = ((*count).max(1), count.saturating_sub(1));
             }
         }
-        (self.kept_for(acquire.session) + free.div_ceil(takers).max(self.level.min(free))).min(wanted)
+        self.part = self.kept_for(acquire.session) + free.div_ceil(takers).max(self.level.min(free));
+        self.part.min(wanted)
     }
 
-    pub(super) fn note_taken(&mut self, session: SessionId, records: u64) {
-        let kept = self.kept_for(session);
+    pub(super) fn note_taken(&mut self, acquire: &Acquire, mut records: u64) {
+        if self.level > 0
+            && records == wanted(acquire)
+            && let rest @ 1.. = self.part.min(room(self.queue, acquire)).saturating_sub(records)
+        {
+            self.owed.push((acquire.session, rest));
+            records += rest;
+        }
+        let kept = self.kept_for(acquire.session);
         self.free = self.free.map(|free| (free + kept).saturating_sub(records));
     }
 
@@ -100,6 +114,7 @@ impl<'a> Division<'a> {
                 (free, takers) = (free - records, takers - 1);
                 (records > 0).then_some((*session, records))
             })
+            .chain(self.owed)
     }
 
     fn kept_for(&self, session: SessionId) -> u64 {
@@ -113,6 +128,19 @@ impl<'a> Division<'a> {
 
 fn wanted(acquire: &Acquire) -> u64 {
     acquire.max_records.clamp(1, MAX_ACQUIRED_RECORDS).into()
+}
+
+/// A consumer's acknowledgements add to its room while its request waits.
+fn room(queue: &Queue, acquire: &Acquire) -> u64 {
+    let consumer = queue
+        .consumers
+        .known
+        .get(&acquire.session)
+        .filter(|one| one.credit.includes_held);
+    let room = consumer.map_or(0, |one| {
+        one.window.saturating_sub(queue.acquired_by(acquire.session))
+    });
+    room.min(MAX_ACQUIRED_RECORDS.into()).max(wanted(acquire))
 }
 
 /// Returns the largest part that `records` give every worker, as far as its room goes.

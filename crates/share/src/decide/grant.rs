@@ -198,7 +198,7 @@ impl Builder<'_> {
                 .collect();
             if !ranges.is_empty() {
                 entries += ranges.len();
-                division.note_taken(session, ranges.iter().map(|range| range.span.count()).sum());
+                division.note_taken(acquire, ranges.iter().map(|range| range.span.count()).sum());
                 self.note(Note::HandOut(session));
                 let reply = self.acquired(settings, acquire, ranges);
                 self.respond_to(waiter, Ok(reply));

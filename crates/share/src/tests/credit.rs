@@ -55,6 +55,21 @@ fn consumers_with_little_room_leave_equal_parts_to_the_others() {
 }
 
 #[test]
+fn room_that_a_waiting_consumer_gains_counts_for_its_part() {
+    let mut rig = Rig::new(QueueSettings::default(), 6);
+    let first = rig.consume(1, 10, 0);
+    let got = rig.consumed(first).unwrap();
+    let all = [rig.consume_up_to(4, (1, 10, 0)), rig.consume(2, 250, 0)];
+    for offset in 0..6 {
+        assert!(rig.ack(&got, offset, Outcome::Accept));
+    }
+    rig.publish(100);
+    assert_eq!(all.map(|request| count(&mut rig, request)), [4, 90]);
+    let next = rig.consume_up_to(6, (1, 10, 0));
+    assert_eq!(count(&mut rig, next), 6);
+}
+
+#[test]
 fn part_of_a_silent_consumer_goes_to_short_polls_at_once_and_to_others_soon() {
     let mut rig = between_requests(QueueSettings::default());
     rig.consume(2, 10, 0);

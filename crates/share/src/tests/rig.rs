@@ -317,6 +317,14 @@ impl Rig {
 
     /// Lets an AMQP consumer ask for as many records as its prefetch.
     pub(super) fn consume(&mut self, session: u64, prefetch: u32, priority: i32) -> (RequestId, Grant) {
+        self.consume_up_to(prefetch, (session, prefetch, priority))
+    }
+
+    pub(super) fn consume_up_to(
+        &mut self,
+        records: u32,
+        (session, prefetch, priority): (u64, u32, i32),
+    ) -> (RequestId, Grant) {
         let credit = Some(Credit {
             records: prefetch,
             includes_held: true,
@@ -326,7 +334,7 @@ impl Rig {
         let acquire = Acquire {
             wait: LOCK,
             credit,
-            ..self.acquire(session, prefetch)
+            ..self.acquire(session, records)
         };
         let grant = acquire.grant;
         (self.send(Request::Acquire(acquire)), grant)
