@@ -5,6 +5,7 @@ use std::time::Duration;
 use tidelog_types::lease;
 use tidelog_types::limits::COORDINATOR_BYTES;
 
+use crate::limits::EXPIRY_CHECK_INTERVAL;
 use crate::limits::{MAX_MEMBERS_PER_GROUP, MIN_LOG_BYTES};
 
 /// Settings that apply to every group.
@@ -46,6 +47,13 @@ impl GroupConfig {
     /// Returns the time after a coordinator's start for which its predecessors' leases may run.
     pub(crate) fn inherited_lease(&self) -> Duration {
         self.confirmation_interval() + self.lease
+    }
+}
+
+impl GroupConfig {
+    pub(crate) fn expiry_interval(&self) -> Duration {
+        self.offsets_retention
+            .clamp(Duration::from_secs(1), EXPIRY_CHECK_INTERVAL)
     }
 }
 

@@ -40,7 +40,7 @@ use crate::decide::{self, Context, Markers};
 use crate::errors;
 use crate::ids::{GroupEpoch, MemberEpoch, MemberId, Partitions, RequestId};
 use crate::keys::Key;
-use crate::limits::{EXPIRY_CHECK_INTERVAL, MARKER_MEMORY, NEW_PARTITION_MARGIN_MS, RETRY_AFTER, max_groups};
+use crate::limits::{MARKER_MEMORY, NEW_PARTITION_MARGIN_MS, RETRY_AFTER, max_groups};
 use crate::member_change::MembershipChange;
 use crate::membership;
 use crate::record::{ClassicValue, CommittedOffset, MemberValue, Record};
@@ -411,7 +411,7 @@ impl Machine for Coordinator {
         self.upkeep
             .topics_changed
             .extend(self.latest.groups_with_offsets().cloned());
-        self.upkeep.next_check = now.monotonic + EXPIRY_CHECK_INTERVAL;
+        self.upkeep.next_check = now.monotonic + self.config.expiry_interval();
     }
 
     fn decide(&self, command: &Command, now: Now) -> Decision {
@@ -553,7 +553,7 @@ impl Machine for Coordinator {
             return Some(Command::TopicsChanged { group: group.clone() });
         }
         if now.monotonic >= self.upkeep.next_check {
-            self.upkeep.next_check = now.monotonic + EXPIRY_CHECK_INTERVAL;
+            self.upkeep.next_check = now.monotonic + self.config.expiry_interval();
             self.upkeep.to_expire = self.expired_groups(now);
             self.markers
                 .retain(|_, (_, at)| now.monotonic < *at + MARKER_MEMORY);
