@@ -52,8 +52,8 @@ pub fn temporary<'a>(image: &'a ClusterImage, queue: &QueueImage) -> Option<&'a 
 
 /// The default of `amqp.retention_ms`.
 pub const DECLARED_RETENTION_MS: i64 = 24 * 60 * 60 * 1000;
-/// The longest `MessageRetentionPeriod` of SQS, which is meant for unfinished messages alone.
-const MAX_SQS_RETENTION_MS: i64 = 14 * DECLARED_RETENTION_MS;
+/// The default `MessageRetentionPeriod` of SQS.
+const SQS_RETENTION_MS: i64 = 4 * DECLARED_RETENTION_MS;
 /// A note of every queue that SQS's CreateQueue has made.
 const SQS_NOTE: &str = "sqs.CreatedTimestamp";
 
@@ -68,7 +68,7 @@ pub fn keeps_by_default(image: &ClusterImage, topic: &TopicImage) -> bool {
     };
     let is_default = !configs.is_retention_chosen()
         || (queue.declaration().is_some() && kept_ms == DECLARED_RETENTION_MS)
-        || (queue.extras.notes.contains_key(SQS_NOTE) && kept_ms <= MAX_SQS_RETENTION_MS);
+        || (queue.extras.notes.contains_key(SQS_NOTE) && kept_ms == SQS_RETENTION_MS);
     // A dead letter without content only points to its original.
     let is_pointed_at = image
         .queues_of(topic.id)

@@ -15,6 +15,7 @@ use crate::wire::security::{self as wire, AccessKeyEntry, AlterResponse, Change,
 
 /// The first feature level with quotas of stored bytes.
 const STORAGE_LEVEL: u32 = 6;
+const MIN_STORED_BYTES: u64 = 1_000_000;
 
 /// Users, tokens, rules and quotas. A change needs the right `alter` on the cluster, and a list
 /// needs `describe`. For quotas, the rights are `alter-configs` and `describe-configs`.
@@ -163,10 +164,10 @@ impl Admin {
     /// Limits the bytes that the topics which a user has created take at each broker. At the limit,
     /// the broker refuses that user's writes. `*` means the default, and `None` removes the limit.
     pub async fn set_storage_quota(&self, user: &str, bytes: Option<u64>) -> Result<SecurityReceipt> {
-        if bytes == Some(0) {
-            return Err(Error::invalid(
-                "a quota of 0 stored bytes is not allowed: use at least 1",
-            ));
+        if let Some(bytes @ ..MIN_STORED_BYTES) = bytes {
+            return Err(Error::invalid(format!(
+                "a quota of {bytes} stored bytes would refuse nearly all writes: use 1MiB or more, with its unit"
+            )));
         }
         // An older broker would ignore the field.
         if self.describe_cluster().await?.feature_level < STORAGE_LEVEL {

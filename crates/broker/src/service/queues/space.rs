@@ -24,7 +24,7 @@ const ROUND_PARTITIONS: usize = 64;
 const MIN_BYTES: u64 = 16 * 1024;
 /// Pause for a partition that had nothing to delete.
 const IDLE_PAUSE: Duration = Duration::from_secs(5);
-/// A disk is short once a fifth of it is left above its reserve, or this many bytes if that is less.
+/// A disk is short once a fifth of it is left above its reserve, but at most this many bytes.
 const HEADROOM_BYTES: u64 = 4 * 1024 * 1024 * 1024;
 const LOG_INTERVAL: Duration = Duration::from_mins(1);
 /// Time for which a queue's deletion waits for its trim.
@@ -69,7 +69,7 @@ impl QueueService {
                     tracing::warn!(
                         example = partition.name(),
                         "queues' finished messages are deleted early, because this disk or a user's quota is \
-                         nearly full. To keep them, set retention.ms of their topic"
+                         nearly full. To keep them, change retention.ms of their topic"
                     );
                 }
             }
