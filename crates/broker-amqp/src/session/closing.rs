@@ -36,6 +36,8 @@ pub(super) struct End {
     farewell: Option<Method>,
     /// True if the client has answered that frame.
     pub(super) is_answered: bool,
+    /// True if the broker ends the connection for a reason of its own, such as an ended login.
+    pub(super) is_forced: bool,
     must_hang_up: bool,
     pub(super) is_socket_closed: bool,
 }
@@ -162,6 +164,8 @@ impl Session {
             return;
         }
         self.report(error);
+        self.end.is_forced = !self.end.has_begun
+            && matches!(error.code, ReplyCode::ConnectionForced | ReplyCode::InternalError);
         self.begin_end(Method::ConnectionClose(Close::of(error, cause)));
         self.after(CLOSE_GRACE, Self::send_farewell);
     }

@@ -78,6 +78,7 @@ impl Session {
         feed.recall.cancel();
         self.owe(number, Duty::Settlement, 2);
         let is_unwanted = self.client.is_stopping()
+            || self.end.is_forced
             || self.usage.visitor().dismissal.is_cancelled()
             || self.channels.get(&number).is_some_and(|own| own.is_evicted)
             || (self.end.is_socket_closed && self.client.exchanges.was_paused());

@@ -1,6 +1,8 @@
 //! An operator can get in and act, whatever one user of a secure cluster does.
 
 use anyhow::{Context, Result, ensure};
+use tidelog_amqp::method::QueueDeclare;
+use tidelog_amqp::{Method, Value};
 use tidelog_tests::amqp::client::{AmqpClient, Login};
 use tidelog_tests::amqp::methods::Flag::Durable;
 use tidelog_tests::amqp::methods::{bind, consume, declare, declare_with, exchange, prefetch, purge, unbind};
@@ -130,7 +132,7 @@ async fn denied_single_active_consumer_hands_over_its_message() -> Result<()> {
     let site = Site::start(1).await?;
     site.run("acl add eve read group:ada-jobs")?;
     let (mut ada, mut eve) = (site.connect("ada").await?, site.connect("eve").await?);
-    let single = [("x-single-active-consumer", tidelog_amqp::Value::Bool(true))];
+    let single = [("x-single-active-consumer", Value::Bool(true))];
     ada.call(declare_with("ada-jobs", Durable, &single)).await?;
     eve.call_all([prefetch(1), consume("ada-jobs")]).await?;
     ada.call(consume("ada-jobs")).await?;
@@ -140,6 +142,32 @@ async fn denied_single_active_consumer_hands_over_its_message() -> Result<()> {
     assert_eq!(eve.closure().await?.code, 403);
     assert!(ada.delivery().await?.redelivered);
     Ok(())
+}
+
+#[tokio::test]
+async fn durable_auto_delete_queue_outlasts_a_new_password() -> Result<()> {
+    let mut site = Site::start(1).await?;
+    let mut eve = site.connect("eve").await?;
+    let queue = QueueDeclare {
+        queue: "eve-jobs".to_owned(),
+        durable: true,
+        auto_delete: true,
+        ..QueueDeclare::default()
+    };
+    eve.call_all([Method::QueueDeclare(queue), consume("eve-jobs")])
+        .await?;
+    eve.put("", "eve-jobs", "job").await?;
+    site.passwords[1] = secure::admin(&site.cluster)
+        .ok(&["user", "password", "eve"])?
+        .trim()
+        .into();
+    eve.closure().await?;
+    let mut eve = site.connect("eve").await?;
+    wait::until("the consumer's end", READY, async || {
+        ensure!(eve.counts("eve-jobs").await? == (1, 0));
+        Ok(())
+    })
+    .await
 }
 
 #[tokio::test]
