@@ -123,15 +123,17 @@ pub fn check_edit(
     }
 }
 
-/// True if a user binds again what its creator may no longer bind, or what is older than feature
-/// level 6. The binding is then that user's.
+/// A binding belongs to the last user who has bound it. For the same user it changes only if that
+/// matters, because each of its workers may have another address.
 fn takes_over(image: &ClusterImage, request: &EditRequest, binding: &Arc<Binding>) -> bool {
     let Some(stamp) = image.routing.stamp(&Key::Binding(Arc::clone(binding))) else {
         return false;
     };
     request.subscriber.is_some()
         && (&stamp.creator, &stamp.subscriber) != (&request.user, &request.subscriber)
-        && (stamp.subscriber.is_none() || status(&image.security, binding, stamp) != Status::Allowed)
+        && (stamp.subscriber.is_none()
+            || stamp.creator != request.user
+            || status(&image.security, binding, stamp) != Status::Allowed)
 }
 
 fn apply(draft: &mut Draft, request: &EditRequest) {

@@ -10,8 +10,10 @@ use crate::command::AlterSecurity;
 use crate::image::ClusterImage;
 use crate::outcome::CommandOutput;
 use crate::security::{
-    Edit, Entry, Key, MAX_EDITS, MAX_ENTRIES, MAX_RULES, Quota, SecurityImage, User, not_local,
+    Edit, Entry, Key, MAX_EDITS, MAX_ENTRIES, MAX_RULES, Permission, Quota, Rule, SecurityImage, User,
+    not_local,
 };
+use crate::subscription::stopped_for;
 
 /// Applies the edits in order. If one is refused, none takes effect.
 pub(super) fn alter(image: &ClusterImage, alter: &AlterSecurity) -> Decision {
@@ -29,9 +31,33 @@ pub(super) fn alter(image: &ClusterImage, alter: &AlterSecurity) -> Decision {
     draft.remove_all(image.security.expired(alter.now_ms));
     for edit in &alter.edits {
         edit.validate()?;
+        let kept = denies_in_use(image, &draft.security, edit);
         draft.apply(edit)?;
+        for rule in kept {
+            draft.set(Entry::Rule(rule))?;
+        }
     }
     Ok((draft.changes, CommandOutput::SecurityAltered))
+}
+
+/// A deleted user keeps its denies while they stop a binding, which would otherwise go on.
+fn denies_in_use(image: &ClusterImage, security: &SecurityImage, edit: &Edit) -> Vec<Rule> {
+    let Edit::DeleteUser(user) = edit else {
+        return Vec::new();
+    };
+    let mut denies: Vec<_> = security
+        .rules_of(user)
+        .filter(|rule| rule.permission == Permission::Deny)
+        .cloned()
+        .collect();
+    let mut own = image
+        .routing
+        .bindings()
+        .filter(|(_, stamp)| stamp.creator.as_ref() == Some(user));
+    if !denies.is_empty() && !own.any(|(binding, _)| stopped_for(image, binding).is_some()) {
+        denies.clear();
+    }
+    denies
 }
 
 /// The state after the edits so far, and the changes that lead to it.

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, HashSet};
 
 use futures::StreamExt;
-use tidelog_client::{Admin, Hindrance, QueueSummary};
+use tidelog_client::{Admin, BindingEnd, Hindrance, QueueSummary};
 use tidelog_types::HindranceKind;
 use tidelog_types::advice::{Explanation, HasAdvice};
 use tidelog_types::setting::queue::{DEAD_LETTER_EXCHANGE, TIME_TO_LIVE_MS};
@@ -20,6 +20,7 @@ const MAX_CONCURRENT_REQUESTS: usize = 16;
 const OLD_BACKLOG_MS: i64 = 15 * 60 * 1000;
 /// Maximum number of queues with such a backlog that are looked at, the oldest first.
 const MAX_LOOKS: usize = 64;
+const MAX_EXCHANGES: usize = 256;
 
 /// Returns the queues that are held up or stand, and those that hold a record for over twice its
 /// topic's `retention.ms`. A topic that cannot be described is not judged.
@@ -61,6 +62,28 @@ pub async fn findings(admin: &Admin, queues: &[QueueSummary]) -> Vec<HealthFindi
         .map(|queue| standstill(admin, queue, now_ms));
     found.extend(all(looks.collect()).await.into_iter().flatten());
     found
+}
+
+/// Names the exchanges at which a deny stops bindings. It looks at the first page of each, and only
+/// at the exchanges with the most bindings.
+pub async fn stopped_bindings(admin: &Admin) -> Vec<String> {
+    let exchanges = &admin.exchanges("/");
+    let mut bound = exchanges.list().await.unwrap_or_default();
+    bound.retain(|one| one.binding_count > 0);
+    bound.sort_by_key(|one| std::cmp::Reverse(one.binding_count));
+    let looks = bound.iter().take(MAX_EXCHANGES).map(|one| async move {
+        let name = &one.exchange.name;
+        let (page, _) = exchanges
+            .bindings_page(BindingEnd::Exchange(name), 0, None)
+            .await
+            .ok()?;
+        let user = page.into_iter().find(|binding| binding.is_stopped)?.creator?;
+        Some(format!(
+            "a deny for user {user} stops a binding of exchange \"{name}\", so its queue misses messages; \
+             unbind it, or remove the deny"
+        ))
+    });
+    all(looks.collect()).await.into_iter().flatten().collect()
 }
 
 /// Returns the age of an old backlog.

@@ -112,6 +112,8 @@ async fn only_a_deny_or_the_owner_ends_a_subscription() -> Result<()> {
             "{line}: {output}"
         );
         if !is_routed {
+            ensure!(site.run("cluster health")?.contains("stops a binding"));
+            site.run("user delete eve")?;
             site.cluster.broker(1).stop().await?;
             site.cluster = site.cluster.started().await?;
         }
@@ -125,6 +127,19 @@ async fn only_a_deny_or_the_owner_ends_a_subscription() -> Result<()> {
     ada.call(unbind("ada-events", "eve-copy", "")).await?;
     assert!(!ada.offer("ada-events", "", "a").await?);
     Ok(())
+}
+
+#[tokio::test]
+async fn deny_spares_a_binding_that_another_user_has_bound_since() -> Result<()> {
+    let site = Site::start(1).await?;
+    site.run("acl add eve write topic:ada-jobs")?;
+    let (mut ada, method) = (site.connect("ada").await?, bind("ada-events", "ada-jobs", ""));
+    ada.call_all([exchange("ada-events", "fanout"), declare("ada-jobs", Durable)])
+        .await?;
+    site.connect("eve").await?.call(method.clone()).await?;
+    ada.call(method).await?;
+    site.run("acl add eve all topic:* --deny")?;
+    ada.put("ada-events", "", "a").await
 }
 
 #[tokio::test]
