@@ -140,7 +140,9 @@ groups:
           docs: docs/using/queues.md#dropped-messages
 
       - alert: TidelogQueueBacklogOld
-        expr: max by (job, sharegroup) (tidelog_sharegroup_oldest_seconds > 3600 and tidelog_sharegroup_available > 0)
+        expr: >-
+          max by (job, sharegroup) (tidelog_sharegroup_oldest_seconds > 3600
+          and (tidelog_sharegroup_available > 0 or tidelog_sharegroup_acquired > 0))
         for: 15m
         labels: {severity: warning}
         annotations:

@@ -86,10 +86,11 @@ pub async fn stopped_bindings(admin: &Admin) -> Vec<String> {
     all(looks.collect()).await.into_iter().flatten().collect()
 }
 
-/// Returns the age of an old backlog.
+/// Returns the age of an old backlog. Beside delayed records, the oldest may be one of those.
 fn backlog_age_ms(queue: &QueueSummary, now_ms: i64) -> Option<i64> {
     let (age_ms, counts) = (now_ms.saturating_sub(queue.oldest_timestamp_ms?), queue.counts?);
-    (age_ms >= OLD_BACKLOG_MS && counts.available > 0).then_some(age_ms)
+    (age_ms >= OLD_BACKLOG_MS && counts.available + counts.acquired > 0 && counts.delayed == 0)
+        .then_some(age_ms)
 }
 
 /// Reports a queue that has finished no record in its last minutes, whether it has workers or not.
@@ -116,7 +117,7 @@ async fn standstill(admin: &Admin, queue: &QueueSummary, now_ms: i64) -> Option<
     let (name, age) = (&queue.name, rough_duration(backlog_age_ms(queue, now_ms)?));
     let effect = format!("its oldest record is {age} old, and none has been accepted lately");
     let action = match queue.worker_count {
-        0 => "start its workers, or delete the queue",
+        0 => "start its workers, or look at its messages",
         _ => "look for workers that hang or fail",
     };
     Some(HealthFinding {
