@@ -242,7 +242,8 @@ impl Coordinator {
             ahead: Lookahead {
                 limits,
                 partitions,
-                is_crowded: !self.shares.has_room(id),
+                is_crowded: !self.shares.has_room(id)
+                    || (self.shares.is_tight(id) && queue.is_some_and(Queue::only_seeks_urgent)),
                 has_workers: queue.is_some_and(|own| own.asked_until > now.monotonic),
             },
             metadata_index: self.metadata.index,

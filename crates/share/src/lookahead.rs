@@ -5,7 +5,7 @@ use tidelog_cluster::queue::QueueSettings;
 use crate::limits::{Limits, STEP_ENTRIES};
 use crate::partition::{Partition, kept_length};
 
-/// The runs of a first scan, and the most that wait for their expiry in a partition without workers.
+/// The runs of a first scan, and the most that wait for their expiry in an idle partition.
 const FEW_RUNS: usize = 32;
 /// The runs with a time to live that are kept ready for workers, at least.
 const READY_RUNS: usize = 256;
@@ -82,7 +82,8 @@ impl Lookahead {
             self.part_of(READY_RUNS).max(FEW_RUNS).max(2 * held)
         };
         let is_in_order = !self.needs_newest(partition, settings) && !settings.ranking.orders_by_key;
-        (settings.time_to_live.is_some() && is_in_order).then_some(runs)
+        // A filtered queue can count only what it has scanned.
+        (settings.time_to_live.is_some() && is_in_order && settings.filter.is_empty()).then_some(runs)
     }
 
     fn needs_newest(self, partition: &Partition, settings: &QueueSettings) -> bool {

@@ -238,8 +238,9 @@ impl Partition {
     pub(crate) fn hindrance(&self, settings: &QueueSettings, max_entries: usize) -> Option<Hindrance> {
         let (counts, ranking) = (self.list.index().counts, &settings.ranking);
         // These split a backlog into many entries. That holds up no record that is due.
-        let is_split =
-            ranking.orders_by_key || !settings.filter.is_empty() || settings.time_to_live.is_some();
+        let is_split = ranking.orders_by_key
+            || !settings.filter.is_empty()
+            || (settings.time_to_live.is_some() && kept_length(settings).is_none());
         let is_backlog = is_split && !ranking.lets_overtake() && self.list.index().unblocked() > 0;
         match self.source {
             Source::Absent => None,

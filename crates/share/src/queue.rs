@@ -204,6 +204,16 @@ impl Queue {
         self.rooms().map(|(_, room)| room).sum()
     }
 
+    /// True if the queue has records to deliver, and scans on only for those that may overtake.
+    pub(crate) fn only_seeks_urgent(&self) -> bool {
+        let settings = self.image.as_ref().map(|image| &image.settings);
+        settings.is_some_and(|own| own.ranking.lets_overtake() && own.max_length.is_none())
+            && self
+                .partitions
+                .values()
+                .any(|own| own.list.index().unblocked() > 0)
+    }
+
     pub(crate) fn set_credit(&mut self, session: SessionId, credit: Option<Credit>, now: Duration) {
         if let Some(credit) = credit {
             self.consumers

@@ -84,6 +84,16 @@ impl Shares {
         self.ledger().has_room(id)
     }
 
+    /// True if a large queue's creator has used two thirds of its part. The rest is for the queues
+    /// that would stand without it.
+    pub(crate) fn is_tight(&self, id: QueueId) -> bool {
+        let ledger = self.ledger();
+        ledger.queues.get(&id).is_some_and(|(queue, held)| {
+            let of_user = ledger.creators.held(creator(queue));
+            *held > ledger.capacity / 1024 && of_user > 2 * fair::room(ledger.capacity, ledger.used, of_user)
+        })
+    }
+
     /// Says which user holds the most, or which queue if that user is the creator of `id`.
     pub(crate) fn largest(&self, id: QueueId) -> Option<String> {
         self.ledger().largest(id)

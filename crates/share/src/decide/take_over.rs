@@ -59,6 +59,11 @@ impl Builder<'_> {
             && matches!(start, ScanStart::Offset(..))
             && partition.is_caught_up
             && !self.context.queue.is_awaited(id, partition);
+        // Workers can split a run into as many entries as it has records.
+        let room = at
+            .ahead
+            .max_entries()
+            .saturating_sub(partition.list.entries().len());
         let runs = at.ahead.step(partition, settings);
         // A list that has enough only asks a new leader for its log.
         let has_enough = !at.ahead.wants_records(partition, settings);
@@ -68,7 +73,11 @@ impl Builder<'_> {
             leader_epoch,
             metadata_index: at.metadata_index,
             start,
-            max_records: if has_enough { 1 } else { wanted.max(1) as u32 },
+            max_records: if has_enough {
+                1
+            } else {
+                wanted.min(room as u64).max(1) as u32
+            },
             max_runs: runs.max(1) as u32,
             delay: settings.delay,
             time_to_live: settings.time_to_live,

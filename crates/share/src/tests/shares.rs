@@ -8,6 +8,7 @@ use tidelog_types::QueueId;
 
 use super::rig::{Rig, metadata, place};
 use crate::command::Outcome;
+use crate::labels::PRIORITY_HEADER;
 use crate::scan::EXPIRES_AT_HEADER;
 use crate::{Limits, Shares};
 
@@ -81,6 +82,23 @@ fn coordinators_of_a_broker_lend_each_other_their_room() {
     assert_eq!(fill(&shares, 1, "ada", 0), 9800);
     shares.leave(10_000, [id(1)].iter());
     assert_eq!(fill(&shares, 2, "ada", 0), 4900);
+}
+
+#[test]
+fn search_for_urgent_records_stops_before_the_share_is_used_up() {
+    let mut settings = QueueSettings::default();
+    settings.ranking.max_priority = 9;
+    let limits = Limits {
+        coordinator_entries: 100_000,
+        ..Limits::default()
+    };
+    let mut rig = Rig::with_limits(settings, limits, 0);
+    for offset in 0..50_000 {
+        rig.headers
+            .insert(offset, (PRIORITY_HEADER, (offset % 2).to_string()));
+    }
+    rig.publish(50_000);
+    assert!((46_000..49_000).contains(&entries(&rig)), "{}", entries(&rig));
 }
 
 fn entries(rig: &Rig) -> usize {
