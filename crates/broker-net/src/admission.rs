@@ -72,7 +72,7 @@ pub(crate) struct Admission {
     caps: Caps,
     next: u64,
     /// Number of connections that may wait for their login beyond the caps.
-    pub(crate) lobby: usize,
+    lobby: usize,
     /// Source network of each connection.
     open: HashMap<ConnectionId, Network>,
     networks: HashMap<Network, AddressConnections>,
@@ -117,6 +117,11 @@ impl Admission {
         }
     }
 
+    /// Lets connections wait for their login beyond the caps. They use the reserve of open files.
+    pub(crate) fn open_lobby(&mut self) {
+        self.lobby = (self.caps.all / 8).clamp(32, 512);
+    }
+
     /// Admits a new connection in the waiting state, or refuses it. If another connection is
     /// evicted to make room, that connection stops counting against the caps immediately. `is_idle`
     /// must return true if the given connection has no request in flight.
@@ -128,26 +133,28 @@ impl Admission {
         let network = Network::of(address);
         let idle = |held: &AddressConnections| held.served.iter().copied().find(|id| is_idle(*id));
         let held = self.networks.get(&network);
-        let evicted =
-            if let Some(held) = held.filter(|held| held.open() >= self.caps.per_address + self.lobby) {
-                let oldest = held.waiting.first().copied();
-                Some(oldest.or_else(|| idle(held)).ok_or(Full::Address)?)
-            } else if self.open.len() >= self.caps.all + self.lobby || self.waiting >= self.caps.waiting {
-                let oldest = self.by_waiting.last().map(|(_, oldest, _)| oldest.0);
-                let own = held.map_or(0, AddressConnections::open);
-                let largest = self.by_open.last().filter(|(count, _)| *count > own + LARGE_LEAD);
-                let busy = || self.networks.get(&largest?.1)?.served.last().copied();
-                let by_open = self.by_open.iter().rev().take(MAX_ADDRESSES_SCANNED);
-                let mut held = by_open.filter_map(|(_, network)| self.networks.get(network));
-                Some(
-                    oldest
-                        .or_else(|| held.find_map(idle))
-                        .or_else(busy)
-                        .ok_or(Full::All)?,
-                )
-            } else {
-                None
-            };
+        // Behind a balancer, a refused user's retries must not push out the logins of others.
+        let own_lobby = if self.lobby > 0 { self.caps.waiting } else { 0 };
+        let evicted = if let Some(held) = held.filter(|held| held.open() >= self.caps.per_address + own_lobby)
+        {
+            let oldest = held.waiting.first().copied();
+            Some(oldest.or_else(|| idle(held)).ok_or(Full::Address)?)
+        } else if self.open.len() >= self.caps.all + self.lobby || self.waiting >= self.caps.waiting {
+            let oldest = self.by_waiting.last().map(|(_, oldest, _)| oldest.0);
+            let own = held.map_or(0, AddressConnections::open);
+            let largest = self.by_open.last().filter(|(count, _)| *count > own + LARGE_LEAD);
+            let busy = || self.networks.get(&largest?.1)?.served.last().copied();
+            let by_open = self.by_open.iter().rev().take(MAX_ADDRESSES_SCANNED);
+            let mut held = by_open.filter_map(|(_, network)| self.networks.get(network));
+            Some(
+                oldest
+                    .or_else(|| held.find_map(idle))
+                    .or_else(busy)
+                    .ok_or(Full::All)?,
+            )
+        } else {
+            None
+        };
         if let Some(id) = evicted {
             self.remove(id);
         }

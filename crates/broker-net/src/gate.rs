@@ -23,9 +23,6 @@ use super::log_limiter::LogLimiter;
 use super::memory::{self, Holder, Memory, MemoryCaps, Tally};
 use super::places::{self, Occupant};
 
-/// Number of connections that may wait for their login at a full broker.
-const LOBBY: usize = 32;
-
 /// Held by an evicted connection until its socket is closed.
 pub(super) type CloseGuard = oneshot::Sender<()>;
 
@@ -58,6 +55,11 @@ impl Inner {
             connection,
             user: visitor.user.lock().clone(),
             protocol: visitor.protocol,
+            is_consumer: visitor
+                .channels
+                .lock()
+                .values()
+                .any(|own| own.consumers + own.unacked > 0),
             is_busy: in_flight.load(Ordering::Acquire) > 0,
             traffic_bytes: visitor.received_bytes.load(Ordering::Relaxed)
                 + visitor.sent_bytes.load(Ordering::Relaxed),
@@ -149,7 +151,8 @@ impl Gate {
     /// Divides the connections between users. Every client of this gate must log in.
     pub fn divide_by_user(&self, super_users: Vec<UserName>) {
         let mut inner = self.inner.lock();
-        (inner.admission.lobby, inner.super_users) = (LOBBY, super_users);
+        inner.admission.open_lobby();
+        inner.super_users = super_users;
     }
 
     /// Shows the use of this gate's memory among a broker's shared limits.

@@ -15,6 +15,7 @@ pub(super) struct Occupant<C> {
     pub(super) connection: C,
     pub(super) user: Option<UserName>,
     pub(super) protocol: &'static str,
+    pub(super) is_consumer: bool,
     pub(super) is_busy: bool,
     pub(super) traffic_bytes: u64,
 }
@@ -36,9 +37,14 @@ fn groups<'a, C, K: Hash + Eq>(
 /// Returns the connection that gives way to a new one, or `None` if that is refused.
 pub(super) fn to_close<C: Ord + Copy>(all: &[Occupant<C>], new: &Occupant<C>, is_admin: bool) -> Option<C> {
     let least_used = |group: &[&Occupant<C>]| {
-        let least = group
-            .iter()
-            .min_by_key(|one| (one.is_busy, one.traffic_bytes, Reverse(one.connection)));
+        let least = group.iter().min_by_key(|one| {
+            (
+                one.is_consumer,
+                one.is_busy,
+                one.traffic_bytes,
+                Reverse(one.connection),
+            )
+        });
         least.map(|one| one.connection)
     };
     let [largest, own] = groups(all.iter().collect(), new, |one| &one.user);
@@ -66,6 +72,7 @@ mod tests {
             connection,
             user: user.parse().ok(),
             protocol,
+            is_consumer: false,
             is_busy: true,
             traffic_bytes: connection % 3,
         }
@@ -83,6 +90,18 @@ mod tests {
             newcomers.map(|(user, protocol)| to_close(&all, &busy(9, user, protocol), false)),
             [Some(3), Some(3), None]
         );
+    }
+
+    #[test]
+    fn quiet_consumer_goes_last() {
+        let all = [
+            Occupant {
+                is_consumer: true,
+                ..busy(3, "eve", "amqp")
+            },
+            busy(2, "eve", "amqp"),
+        ];
+        assert_eq!(to_close(&all, &busy(9, "ada", "grpc"), false), Some(2));
     }
 
     #[test]

@@ -141,7 +141,7 @@ impl Session {
             if client.is_stopping() {
                 "broker forced connection closure with reason 'shutdown'"
             } else if visitor.dismissal.is_cancelled() {
-                "an operator closed the connection"
+                "the connection was closed by an operator, or at the limit of connections"
             } else {
                 "the connection was idle for too long; open a channel, or send heartbeats"
             }
