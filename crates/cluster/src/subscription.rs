@@ -1,6 +1,7 @@
 //! Finds the bindings that a deny stops. A removed rule or a deleted user stops none, because a
 //! colleague who leaves must not cut off a queue.
 
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use tidelog_types::UserName;
@@ -8,6 +9,9 @@ use tidelog_types::UserName;
 use crate::image::ClusterImage;
 use crate::routing::{Binding, Destination, Key, Stamp};
 use crate::security::{Grantee, Operation, Resource, SecurityImage};
+
+/// No client has this address. A deny for some hosts stops no binding, as its user may have others.
+const ANY_HOST: IpAddr = IpAddr::V4(Ipv4Addr::BROADCAST);
 
 /// The status of a binding's creator by the rules.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -35,9 +39,9 @@ pub fn status(security: &SecurityImage, binding: &Binding, stamp: &Stamp) -> Sta
         },
         Resource::Topic(binding.source.as_str()),
     );
-    let is_denied = security.denies(grantee, address, Operation::Read, source)
+    let is_denied = security.denies(grantee, Some(ANY_HOST), Operation::Read, source)
         || matches!(&binding.destination, Destination::Exchange(name)
-            if security.denies(grantee, address, Operation::Write, Resource::Topic(name.as_str())));
+            if security.denies(grantee, Some(ANY_HOST), Operation::Write, Resource::Topic(name.as_str())));
     let exists = !user.is_local() || security.user(user).is_some();
     if is_denied {
         Status::Denied

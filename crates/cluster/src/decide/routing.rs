@@ -131,7 +131,8 @@ fn takes_over(image: &ClusterImage, request: &EditRequest, binding: &Arc<Binding
     };
     request.subscriber.is_some()
         && (&stamp.creator, &stamp.subscriber) != (&request.user, &request.subscriber)
-        && (stamp.subscriber.is_none()
+        && (stamp.subscriber.as_ref().map(|own| &own.teams)
+            != request.subscriber.as_ref().map(|own| &own.teams)
             || stamp.creator != request.user
             || status(&image.security, binding, stamp) != Status::Allowed)
 }
