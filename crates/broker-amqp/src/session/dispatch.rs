@@ -113,6 +113,7 @@ impl Session {
         // A method sees every message that was confirmed before it, or published on its channel.
         self.collect_mail();
         match task {
+            Task::Command(command) if may_call(&command.method) => self.run_when_current(number, command),
             Task::Command(command) => self.run_command(number, command),
             Task::Refuse(error) => Err(error),
             Task::Publish(publication) => self.send(number, publication),
@@ -128,6 +129,22 @@ impl Session {
                 Ok(())
             }
         }
+    }
+
+    /// A broker that is cut off must not answer by old metadata, as with 404 for a new queue (A3).
+    fn run_when_current(&mut self, number: u16, command: Command) -> Result<(), Error> {
+        let Some(wait) = self.client.exchanges.lease_wait() else {
+            return self.run_command(number, command);
+        };
+        self.long_calls += 1;
+        self.call(number, wait.map(Ok), move |session, ()| {
+            session.long_calls -= 1;
+            if session.channel(number)?.phase != Phase::Open {
+                return Ok(());
+            }
+            session.collect_mail();
+            session.run_command(number, command)
+        })
     }
 
     fn run_command(&mut self, number: u16, command: Command) -> Result<(), Error> {

@@ -4,17 +4,17 @@ use anyhow::{Context, Result, ensure};
 use rustix::process::Signal;
 use tidelog_amqp::{Method, Value};
 use tidelog_client::Client;
-use tidelog_tests::amqp::client::AmqpClient;
+use tidelog_tests::amqp::client::{AmqpClient, Closure};
 use tidelog_tests::amqp::methods::Flag::{AutoDelete, Durable, Exclusive, Passive};
 use tidelog_tests::amqp::methods::{
     ack, bind, binding, consume, declare, declare_with, delete_exchange, exchange, exchange_with, prefetch,
     text,
 };
-use tidelog_tests::amqp::{connect, stored_bodies};
+use tidelog_tests::amqp::{LISTEN, connect, stored_bodies};
 use tidelog_tests::cluster::{Cluster, READY};
 use tidelog_tests::scenario::in_sync;
 use tidelog_tests::steps::queues::{self, TIMEOUT};
-use tidelog_tests::wait;
+use tidelog_tests::{links, wait};
 
 /// Numbers of each publisher's messages, and of those that may be unconfirmed.
 const MESSAGES: usize = 1000;
@@ -246,6 +246,31 @@ pub(super) async fn restart(cluster: &mut Cluster) -> Result<()> {
     assert_eq!(
         summary.counts.map(|counts| (counts.available, counts.acquired)),
         Some((3, 0))
+    );
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn cut_off_broker_never_denies_a_new_exchange() -> Result<()> {
+    let listen = |cluster: &mut Cluster| {
+        for id in 1..=3 {
+            cluster.broker(id).add_flags(LISTEN.map(str::to_owned));
+        }
+        Ok(())
+    };
+    let (cluster, links, ()) = links::start_prepared(3, false, listen).await?;
+    let mut far = connect(&cluster, 3).await?;
+    far.declare("jobs", Durable).await?;
+    links.cut([(1, 3), (3, 1), (2, 3), (3, 2)]);
+    wait::until("the declaration", READY, async || {
+        connect(&cluster, 1).await?.call(exchange("new", "fanout")).await
+    })
+    .await?;
+    // The broker may have hung up by now.
+    let answer = Closure::of(far.call(exchange("new", "")).await);
+    ensure!(
+        !answer.is_ok_and(|closure| closure.code == 404),
+        "broker 3 answers by old metadata"
     );
     Ok(())
 }
