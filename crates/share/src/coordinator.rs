@@ -244,7 +244,9 @@ impl Coordinator {
                 partitions,
                 is_crowded: !self.shares.has_room(id)
                     || (self.shares.is_tight(id) && queue.is_some_and(Queue::only_seeks_urgent)),
-                has_workers: queue.is_some_and(|own| own.asked_until > now.monotonic),
+                demand: queue
+                    .filter(|own| own.asked_until > now.monotonic)
+                    .map_or(0, |own| own.demand as usize),
             },
             metadata_index: self.metadata.index,
             may_scan_ahead: self.metadata.feature_level >= level::FIFTH,
@@ -272,6 +274,8 @@ impl Coordinator {
         match note {
             Note::Wait(waiter) => {
                 if waiter.acquire.only.as_ref().is_none_or(|only| !only.is_empty()) {
+                    let earlier = if queue.asked_until > now { queue.demand } else { 0 };
+                    queue.demand = earlier.max(waiter.acquire.max_records).max(1);
                     queue.asked_until = queue.asked_until.max(waiter.deadline + CREDIT_TERM);
                 }
                 queue.name(waiter.acquire.session, Arc::clone(&waiter.acquire.worker));

@@ -7,7 +7,7 @@ use crate::partition::{Partition, kept_length};
 
 /// The runs of a first scan, and the most that wait for their expiry in an idle partition.
 const FEW_RUNS: usize = 32;
-/// The runs with a time to live that are kept ready for workers, at least.
+/// The runs with a time to live that are kept ready for workers with large requests.
 const READY_RUNS: usize = 256;
 /// The waiting runs of a partition without workers, once its queue has reached its share.
 const CROWDED_RUNS: usize = 4;
@@ -23,8 +23,8 @@ pub(crate) struct Lookahead {
     pub(crate) partitions: usize,
     /// True if the queue has reached its share.
     pub(crate) is_crowded: bool,
-    /// True if a worker waits, or has just asked for records.
-    pub(crate) has_workers: bool,
+    /// The largest request of the workers that wait, or have just asked. 0 without any.
+    pub(crate) demand: usize,
 }
 
 impl Lookahead {
@@ -44,7 +44,7 @@ impl Lookahead {
     }
 
     fn is_idle(self, partition: &Partition) -> bool {
-        !self.has_workers && partition.list.index().counts.acquired == 0
+        self.demand == 0 && partition.list.index().counts.acquired == 0
     }
 
     /// Returns the number of runs that a list may still take.
@@ -79,7 +79,10 @@ impl Lookahead {
         let runs = if self.is_idle(partition) {
             FEW_RUNS
         } else {
-            self.part_of(READY_RUNS).max(FEW_RUNS).max(2 * held)
+            self.part_of(READY_RUNS)
+                .min(4 * self.demand)
+                .max(FEW_RUNS)
+                .max(2 * held)
         };
         let is_in_order = !self.needs_newest(partition, settings) && !settings.ranking.orders_by_key;
         // A filtered queue can count only what it has scanned.

@@ -36,6 +36,8 @@ pub(crate) struct Queue {
     pub(crate) waiters: Waiters,
     /// The time until which the queue counts as having workers.
     pub(crate) asked_until: Duration,
+    /// The most records that one of them has asked for.
+    pub(crate) demand: u32,
     pub(crate) consumers: Consumers,
     /// Empty without fair shares.
     pub(crate) tenants: Tenants,

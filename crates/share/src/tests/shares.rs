@@ -133,6 +133,7 @@ fn backlog_with_a_ttl_stays_small_while_each_record_expires_in_time() {
         rig.pass(Duration::from_secs(1));
     }
     assert_eq!(rig.receive(1, 1).records(), [(400, 1)]);
+    assert!(entries(&rig) < 60);
 }
 
 #[test]
