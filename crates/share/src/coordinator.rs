@@ -236,13 +236,15 @@ impl Coordinator {
             let part = limits.coordinator_entries / (self.queues.len() * partitions).max(1);
             limits.finished_entries = part.max(1).min(limits.finished_entries);
         }
+        let is_at_share = !self.shares.has_room(id);
         Circumstances {
             now,
             limits,
             ahead: Lookahead {
                 limits,
                 partitions,
-                is_crowded: !self.shares.has_room(id)
+                is_at_share,
+                is_crowded: is_at_share
                     || (self.shares.is_tight(id) && queue.is_some_and(Queue::only_seeks_urgent)),
                 demand: queue
                     .filter(|own| own.asked_until > now.monotonic)

@@ -15,6 +15,8 @@ const CROWDED_RUNS: usize = 4;
 const FULL_PARTITIONS: usize = 16;
 /// The least size of a full list in such a queue.
 const MIN_ENTRIES: usize = 8;
+/// The delayed and dead entries of a partition at which a queue at its share gives no new records.
+const RESTING_ENTRIES: usize = 100;
 
 /// The bounds of one queue's scans at one moment.
 #[derive(Clone, Copy)]
@@ -22,6 +24,8 @@ pub(crate) struct Lookahead {
     pub(crate) limits: Limits,
     pub(crate) partitions: usize,
     /// True if the queue has reached its share.
+    pub(crate) is_at_share: bool,
+    /// True then, and also if it must leave the rest of the share to other queues.
     pub(crate) is_crowded: bool,
     /// The largest request of the workers that wait, or have just asked. 0 without any.
     pub(crate) demand: usize,
@@ -34,6 +38,15 @@ impl Lookahead {
             self.part_of(self.limits.crowded_list_entries)
         } else {
             self.limits.list_entries
+        }
+    }
+
+    /// Returns the number of delayed and dead entries from which workers must add no more.
+    pub(crate) fn max_resting(self) -> usize {
+        if self.is_at_share {
+            self.part_of(RESTING_ENTRIES)
+        } else {
+            usize::MAX
         }
     }
 

@@ -176,7 +176,13 @@ pub(super) struct Stock<'a> {
 }
 
 impl<'a> Stock<'a> {
-    pub(super) fn new(queue: &'a Queue, settings: &QueueSettings, limits: Limits) -> Self {
+    /// A partition with `max_resting` delayed or dead entries splits no further runs (W19).
+    pub(super) fn new(
+        queue: &'a Queue,
+        settings: &QueueSettings,
+        limits: Limits,
+        max_resting: usize,
+    ) -> Self {
         let (partitions, turn) = (&queue.partitions, queue.turn);
         let later = partitions.range((turn.map_or(Unbounded, Excluded), Unbounded));
         let earlier = partitions
@@ -189,7 +195,11 @@ impl<'a> Stock<'a> {
             // Only first deliveries can empty a list that redrives or unused records have filled.
             let entries = list.entries().len();
             let is_mostly_new = entries - index.undelivered_entries < limits.list_entries;
-            let attempts: &[_] = if entries < 2 * limits.list_entries || is_mostly_new {
+            let resting =
+                (index.dead.len() + index.timers.len()).saturating_sub(index.counts.acquired as usize);
+            let would_grow =
+                resting >= max_resting && index.counts.available > 2 * index.undelivered_entries as u64;
+            let attempts: &[_] = if (entries < 2 * limits.list_entries || is_mostly_new) && !would_grow {
                 &[Attempt::First, Attempt::Repeat]
             } else {
                 &[Attempt::Repeat]

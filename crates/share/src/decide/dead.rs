@@ -107,7 +107,7 @@ impl<'a> Builder<'a> {
     fn head(&mut self, id: TopicIdPartition, records: u64) -> Vec<(Span, &'a State)> {
         let (queue, limits) = (self.context.queue, self.context.at.limits);
         if let Some(settings) = self.settings().filter(|settings| settings.ranking.is_quorum) {
-            let mut stock = Stock::new(queue, settings, limits);
+            let mut stock = Stock::new(queue, settings, limits, usize::MAX);
             if let head @ [_, ..] = &stock.head(id, records)[..] {
                 self.note(Note::Turn(id, stock.streak.unwrap_or(0)));
                 return head.iter().map(|choice| (choice.span, choice.state)).collect();

@@ -169,7 +169,12 @@ impl Builder<'_> {
     /// Returns true if any worker got records.
     fn hand_out(&mut self, settings: &QueueSettings) -> bool {
         let queue = self.context.queue;
-        let mut stock = Stock::new(queue, settings, self.context.at.limits);
+        let mut stock = Stock::new(
+            queue,
+            settings,
+            self.context.at.limits,
+            self.context.at.ahead.max_resting(),
+        );
         if stock.is_used_up() {
             return false;
         }

@@ -149,3 +149,23 @@ fn queue_at_its_share_looks_less_far_and_delivers_all() {
         assert!(entries(&rig) <= 100);
     }
 }
+
+#[test]
+fn failing_workers_split_no_run_beyond_the_share() {
+    let limits = Limits {
+        coordinator_entries: 400,
+        ..Limits::default()
+    };
+    let mut rig = Rig::with_limits(QueueSettings::default(), limits, 1000);
+    for offset in 0..1000 {
+        let got = rig.receive(1, 1);
+        if got.records().is_empty() {
+            break;
+        }
+        let delay = Some(Duration::from_secs(offset + 1));
+        assert!(rig.ack(&got, offset, Outcome::Release { delay, reason: None }));
+    }
+    assert!((100..400).contains(&entries(&rig)), "{}", entries(&rig));
+    rig.pass(Duration::from_secs(1000));
+    assert_eq!(rig.receive(1, 1000).records().len(), 1000);
+}
