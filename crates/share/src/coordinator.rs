@@ -347,7 +347,7 @@ impl Coordinator {
 
     /// Returns the most urgent task of a changed queue without an agenda.
     fn search(&mut self, now: Now) -> Option<Command> {
-        while let Some(id) = self.changed.first().copied() {
+        while let Some(id) = self.next_changed() {
             let at = self.circumstances(id, now);
             if let Some(queue) = self.queues.get_mut(&id) {
                 if !queue.agenda.is_empty() {
@@ -407,6 +407,18 @@ impl Coordinator {
         } else if queue.image.is_none() && queue.partitions.is_empty() {
             self.queues.remove(&id);
         }
+    }
+
+    /// A worker that waits goes before the upkeep of other queues.
+    fn next_changed(&self) -> Option<QueueId> {
+        const MAX_LOOKS: usize = 64;
+        let is_awaited = |id: &&QueueId| self.queues.get(*id).is_some_and(|own| own.waiters.count() > 0);
+        self.changed
+            .iter()
+            .take(MAX_LOOKS)
+            .find(is_awaited)
+            .or(self.changed.first())
+            .copied()
     }
 }
 

@@ -22,6 +22,8 @@ use super::log::StateLog;
 const MAX_REQUESTS_PER_ROUND: usize = 256;
 /// Maximum number of steps of the machine's own work before requests are looked at again.
 const MAX_OWN_STEPS: usize = 64;
+/// Time after which a round begins no further one. All of a broker's coordinators may be that busy.
+const MAX_OWN_TIME: Duration = Duration::from_millis(20);
 /// A load that takes at least this long is logged at info level.
 const LONG_LOAD: Duration = Duration::from_secs(1);
 /// Interval of the warnings about a load that has not finished.
@@ -388,8 +390,11 @@ impl<K: Kind, L: StateLog> Worker<'_, K, L> {
     /// Runs the executor's steps until none is ready. Only the first `own_steps` may start
     /// timer-driven commands. Returns true if none of those is left.
     async fn work(&mut self, mut own_steps: usize) -> bool {
+        let mut began = None;
         loop {
-            let (now, with_due) = (self.clock.now(self.log), own_steps > 0);
+            let now = self.clock.now(self.log);
+            let with_due =
+                own_steps > 0 && now.monotonic < *began.get_or_insert(now.monotonic) + MAX_OWN_TIME;
             own_steps = own_steps.saturating_sub(1);
             let next = if with_due {
                 self.executor.next(now)
