@@ -139,7 +139,7 @@ pub const ROWS: &[Row] = &[
         queue_configs: "share.message.ttl.ms=86400000 errors.deadletterqueue.topic.name=letters \
                         errors.deadletterqueue.copy.record.enable=true",
         end: End::Letters,
-        covers: "CopyDeadLetters",
+        covers: "CopyDeadLetters share/jobs.rs",
         ..EXPIRY
     },
     Row {
@@ -150,7 +150,7 @@ pub const ROWS: &[Row] = &[
         ),
         covers: "share.queue.type errors.deadletterqueue.exchange errors.deadletterqueue.strategy \
                  share.consumer.timeout.ms service/publishing/mod.rs service/queues/space.rs \
-                 service/access/storage.rs",
+                 service/access/storage.rs service/publishing/lanes.rs",
         ..DECLARED
     },
     Row {
