@@ -17,7 +17,7 @@ use crate::routing::{
     AlterRouting, Binding, Consumer, Destination, Edit, EditRequest, Entry, Exchange, ExchangeName, Key,
     Stamp,
 };
-use crate::subscription::{Status, status};
+use crate::subscription::{Status, status, stopped_for};
 
 /// The effect that a valid edit would have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -99,7 +99,7 @@ pub fn check_edit(
     match &request.edit {
         Edit::DeclareExchange(name, exchange) => check.declare_exchange(name, exchange),
         Edit::DeleteExchange { name, if_unused } => check.delete_exchange(name, *if_unused),
-        Edit::Bind(binding) if takes_over(image, request, binding) => Ok(EditEffect::Change),
+        Edit::Bind(binding) if takes_over(image, request, binding) => check.take_over(binding),
         Edit::Bind(binding) => {
             stored(Key::Binding(Arc::clone(binding))).map_or_else(|| check.bind(binding), Ok)
         }
@@ -224,6 +224,18 @@ impl Check<'_> {
         }
         check_load(self.image, binding, kind)?;
         self.addition(Space::Bindings, binding.weight())
+    }
+
+    /// A user without room for the binding leaves it with its owner, unless a deny stops it there.
+    fn take_over(&self, binding: &Arc<Binding>) -> Result<EditEffect, Refusal> {
+        let stamp = self.image.routing.stamp(&Key::Binding(Arc::clone(binding)));
+        let Some(stamp) = stamp.filter(|stamp| stamp.creator != self.request.user) else {
+            return Ok(EditEffect::Change);
+        };
+        match self.addition(Space::Bindings, binding.weight()) {
+            Err(_) if stopped_for(self.image, binding).is_none() => Ok(EditEffect::NoneSince(stamp.index)),
+            other => other,
+        }
     }
 
     fn attach(&self, owner: BrokerIncarnation, consumer: &Consumer) -> Result<EditEffect, Refusal> {

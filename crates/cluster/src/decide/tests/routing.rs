@@ -14,7 +14,7 @@ use crate::queue::{EndStep, QueueOwner};
 use crate::recovery::{Survivors, recover};
 use crate::routing::{
     AlterRouting, Binding, Consumer, ConsumerId, ConsumerState, Destination, Edit, EditRequest, Exchange,
-    ExchangeKind, ExchangeName, Fault, MemoryQueueId, QueueDeclaration, Value, Vhost,
+    ExchangeKind, ExchangeName, Fault, MemoryQueueId, QueueDeclaration, Subscriber, Value, Vhost,
 };
 use crate::testing::arguments;
 
@@ -362,6 +362,49 @@ fn user_at_its_share_of_exchanges_leaves_room_for_others() {
     assert_eq!(
         check_edit(&log.image, log.incarnation(1), &other),
         Ok(EditEffect::Change)
+    );
+}
+
+#[test]
+fn user_at_its_share_of_bindings_takes_over_no_other() {
+    let (mut log, queue, _) = chain();
+    let heavy = |number: usize| {
+        let note = [("note", Value::Text("a".repeat(3000).into()))];
+        Edit::Bind(Arc::new(Binding {
+            arguments: arguments(&note),
+            ..binding("amq.direct", &number.to_string(), Destination::Queue(queue))
+        }))
+    };
+    let by = |user: &str, number| EditRequest {
+        user: user.parse().ok(),
+        subscriber: Some(Arc::new(Subscriber {
+            teams: Vec::new(),
+            address: None,
+        })),
+        ..request(heavy(number))
+    };
+    let (sender, sequence) = (log.incarnation(1), log.image.index.0);
+    let edits = vec![by("bob", 0)];
+    log.apply(Command::AlterRouting(AlterRouting {
+        sender,
+        sequence,
+        edits,
+    }))
+    .unwrap();
+    assert_eq!(
+        check_edit(&log.image, sender, &by("ada", 0)),
+        Ok(EditEffect::Change)
+    );
+    let first = log.image.index;
+    log.apply(log.edits(
+        1,
+        (1..Space::Bindings.without_creator() / 11).map(heavy).collect(),
+    ))
+    .unwrap();
+    assert!(check_edit(&log.image, sender, &by("ada", usize::MAX)).is_err());
+    assert_eq!(
+        check_edit(&log.image, sender, &by("ada", 0)),
+        Ok(EditEffect::NoneSince(first))
     );
 }
 
