@@ -216,11 +216,12 @@ async fn prepare(site: &Site, row: &Row) -> Result<AmqpClient> {
     Ok(user)
 }
 
-/// Describes everything that a method could change, and nothing that the end of a lock changes.
-async fn state(site: &Site) -> String {
+/// Describes everything that a row's method could change. A refused verdict frees its lock.
+async fn state(site: &Site, row: &Row) -> String {
     let (queue, image) = (site.summary(JOBS).await, site.rig.image());
     let (counts, totals) = (queue.counts.unwrap(), queue.totals.unwrap());
-    let messages = [counts.available + counts.acquired, totals.deliveries];
+    let released = (!row.before.contains(&get(JOBS))).then_some(totals.released);
+    let messages = (counts.available + counts.acquired, totals.deliveries, released);
     let topics: Vec<_> = image.topics_by_name(None).map(|topic| &topic.name).collect();
     format!("{messages:?} {topics:?} {:?} {:?}", image.queues, image.routing)
 }
@@ -253,9 +254,9 @@ async fn sec1_amqp_methods_are_refused_without_any_one_right() -> Result<()> {
             // The owner of an exchange needs no other right to unbind.
             site.allow_all_but(&[(denied, resource), (Alter, Topic(EVENTS))])
                 .await;
-            let before = state(&site).await;
+            let before = state(&site, &row).await;
             let refusal = Closure::of(user.call(row.method.clone()).await);
-            let has_effect = state(&site).await != before;
+            let has_effect = state(&site, &row).await != before;
             if has_effect || !refusal.as_ref().is_ok_and(|closure| closure.code == 403) {
                 faults.push(format!(
                     "{:?} without {operation:?} on {resource:?}: {refusal:?}, effect: {has_effect}",
