@@ -203,7 +203,7 @@ fn syntax(term: &str) -> String {
     let words = term.replace(", --", "/--");
     let words = words.split(' ').map(|word| {
         // The brackets around a choice between flags stay: `<--produce BYTES|--fetch BYTES>`.
-        if word.contains('<') && !word.starts_with("<--") {
+        if word.contains('<') && word.contains('>') && !word.starts_with("<--") {
             word.replacen('<', "", 1).replacen('>', "", 1)
         } else {
             word.to_owned()
