@@ -69,6 +69,21 @@ pub fn give_a_small_disk(cluster: &mut Cluster) -> Result<SmallDisk> {
     SmallDisk::mount(broker.data_dir(), SMALL_DISK_MIB)
 }
 
+async fn close_connections(client: &Client, random: &mut StdRng) -> Result<()> {
+    let admin = client.admin();
+    let lists = insist("listing connections", || admin.list_connections()).await?;
+    let all = lists
+        .into_iter()
+        .flat_map(BTreeMap::into_values)
+        .flatten()
+        .flatten();
+    let ids: Vec<_> = all.filter(|_| random.random()).map(|one| one.id).collect();
+    // The operator's own connections are among them, so the call may have to be repeated.
+    insist("closing connections", || admin.close_connections(&ids))
+        .await
+        .map(drop)
+}
+
 /// One kind of fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
 pub enum Fault {
@@ -96,6 +111,8 @@ pub enum Fault {
     CutInbound,
     /// Cuts only the link between one member and its group's coordinator.
     CutMember,
+    /// An operator closes half of all clients' connections.
+    CloseConnections,
     /// A pause of one broker while another is killed.
     PauseAndKill,
     /// Fills one broker's disk to a random point within its reserve.
@@ -137,7 +154,7 @@ pub enum Fault {
 }
 
 impl Fault {
-    const ALL: [(Self, u32); 29] = [
+    const ALL: [(Self, u32); 30] = [
         (Self::Kill, 5),
         (Self::KillTwo, 2),
         (Self::KillAll, 2),
@@ -150,6 +167,7 @@ impl Fault {
         (Self::Deafen, 2),
         (Self::CutInbound, 4),
         (Self::CutMember, 5),
+        (Self::CloseConnections, 2),
         (Self::PauseAndKill, 2),
         (Self::FillDisk, 3),
         (Self::HangDisk, 3),
@@ -183,6 +201,7 @@ impl Fault {
             Self::Deafen => "deafen",
             Self::CutInbound => "cut what others open",
             Self::CutMember => "cut a member off",
+            Self::CloseConnections => "close connections",
             Self::PauseAndKill => "pause and kill",
             Self::FillDisk => "fill the disk",
             Self::HangDisk => "hang the disk",
@@ -296,6 +315,7 @@ impl Nemesis {
             Fault::Retire => reshape::retire(client, retired).await?,
             Fault::LoseBroker => self.lose_broker(client, random).await?,
             Fault::CutMember => self.cut_member(client, random).await?,
+            Fault::CloseConnections => close_connections(client, random).await?,
             Fault::KillUploader => self.kill_uploader(client, random).await?,
             Fault::FlipBits => log_files::flip_bits(&self.cluster, client, random).await?,
             Fault::Move => reshape::move_away_and_back(client, random.random_range(1..=BROKERS)).await?,
@@ -401,6 +421,7 @@ impl Nemesis {
             | Fault::UnreadableFile
             | Fault::FlipBits
             | Fault::CutMember
+            | Fault::CloseConnections
             | Fault::LoseBroker
             | Fault::KillUploader => Ok(()),
             Fault::HangDisk => self.syncs.hang(self.cluster.broker(one)),
