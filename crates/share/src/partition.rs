@@ -234,14 +234,29 @@ impl Partition {
         self.refused_copies.0.clear();
     }
 
+    /// True if first deliveries must wait, because they could split runs into more than
+    /// `max_resting` delayed or dead entries (W19).
+    pub(crate) fn would_outgrow(&self, max_resting: usize) -> bool {
+        let index = self.list.index();
+        let resting = (index.dead.len() + index.timers.len()).saturating_sub(index.counts.acquired as usize);
+        resting >= max_resting && index.counts.available > 2 * index.undelivered_entries as u64
+    }
+
     /// Returns what holds up the partition. `max_entries` is the size of a full list.
-    pub(crate) fn hindrance(&self, settings: &QueueSettings, max_entries: usize) -> Option<Hindrance> {
+    pub(crate) fn hindrance(
+        &self,
+        settings: &QueueSettings,
+        max_entries: usize,
+        max_resting: usize,
+    ) -> Option<Hindrance> {
         let (counts, ranking) = (self.list.index().counts, &settings.ranking);
         // These split a backlog into many entries. That holds up no record that is due.
         let is_split = ranking.orders_by_key
             || !settings.filter.is_empty()
             || (settings.time_to_live.is_some() && kept_length(settings).is_none());
         let is_backlog = is_split && !ranking.lets_overtake() && self.list.index().unblocked() > 0;
+        let is_full =
+            (self.list.entries().len() >= max_entries && !is_backlog) || self.would_outgrow(max_resting);
         match self.source {
             Source::Absent => None,
             Source::Deleted => Some(Hindrance::TopicDeleted),
@@ -255,9 +270,7 @@ impl Partition {
             Source::Present { .. } if counts.acquired >= settings.max_locks.into() => {
                 Some(Hindrance::LockLimit(settings.max_locks))
             }
-            Source::Present { .. } if self.list.entries().len() >= max_entries && !is_backlog => {
-                Some(Hindrance::ListFull(counts))
-            }
+            Source::Present { .. } if is_full => Some(Hindrance::ListFull(counts)),
             Source::Present { .. } if counts.dead == 0 => None,
             Source::Present { .. } => self.copy.error.clone().map(Hindrance::DeadLettersStuck),
         }

@@ -195,10 +195,7 @@ impl<'a> Stock<'a> {
             // Only first deliveries can empty a list that redrives or unused records have filled.
             let entries = list.entries().len();
             let is_mostly_new = entries - index.undelivered_entries < limits.list_entries;
-            let resting =
-                (index.dead.len() + index.timers.len()).saturating_sub(index.counts.acquired as usize);
-            let would_grow =
-                resting >= max_resting && index.counts.available > 2 * index.undelivered_entries as u64;
+            let would_grow = partition.would_outgrow(max_resting);
             let attempts: &[_] = if (entries < 2 * limits.list_entries || is_mostly_new) && !would_grow {
                 &[Attempt::First, Attempt::Repeat]
             } else {

@@ -127,7 +127,7 @@ pub(crate) struct Context<'a> {
 impl Context<'_> {
     /// Returns what holds up a partition of the queue.
     pub(super) fn hindrance(&self, partition: &Partition, settings: &QueueSettings) -> Option<Hindrance> {
-        match partition.hindrance(settings, self.at.ahead.max_entries())? {
+        match partition.hindrance(settings, self.at.ahead.max_entries(), self.at.ahead.max_resting())? {
             Hindrance::ListFull(counts) if partition.list.entries().len() < self.at.limits.list_entries => {
                 Some(Hindrance::Crowded(counts, self.shares.largest(self.id)?.into()))
             }

@@ -9,6 +9,7 @@ use tidelog_types::QueueId;
 use super::rig::{Rig, metadata, place};
 use crate::command::Outcome;
 use crate::labels::PRIORITY_HEADER;
+use crate::report::Hindrance;
 use crate::scan::EXPIRES_AT_HEADER;
 use crate::{Limits, Shares};
 
@@ -151,21 +152,29 @@ fn queue_at_its_share_looks_less_far_and_delivers_all() {
 }
 
 #[test]
-fn failing_workers_split_no_run_beyond_the_share() {
+fn failing_workers_split_no_run_beyond_the_share_and_that_shows() {
     let limits = Limits {
         coordinator_entries: 400,
         ..Limits::default()
     };
-    let mut rig = Rig::with_limits(QueueSettings::default(), limits, 1000);
-    for offset in 0..1000 {
-        let got = rig.receive(1, 1);
-        if got.records().is_empty() {
-            break;
+    for time_to_live in [None, Some(Duration::from_hours(24))] {
+        let settings = QueueSettings {
+            time_to_live,
+            ..QueueSettings::default()
+        };
+        let mut rig = Rig::with_limits(settings, limits, 1000);
+        for offset in 0..1000 {
+            let got = rig.receive(1, 1);
+            if got.records().is_empty() {
+                break;
+            }
+            let delay = Some(Duration::from_secs(offset + 1));
+            assert!(rig.ack(&got, offset, Outcome::Release { delay, reason: None }));
         }
-        let delay = Some(Duration::from_secs(offset + 1));
-        assert!(rig.ack(&got, offset, Outcome::Release { delay, reason: None }));
+        assert!((100..400).contains(&entries(&rig)), "{}", entries(&rig));
+        let hindrance = rig.report().partitions.remove(0).hindrance;
+        assert!(matches!(hindrance, Some(Hindrance::Crowded(..))), "{hindrance:?}");
+        rig.pass(Duration::from_secs(1000));
+        assert_eq!(rig.receive(1, 1000).records().len(), 1000);
     }
-    assert!((100..400).contains(&entries(&rig)), "{}", entries(&rig));
-    rig.pass(Duration::from_secs(1000));
-    assert_eq!(rig.receive(1, 1000).records().len(), 1000);
 }
