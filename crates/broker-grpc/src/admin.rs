@@ -14,6 +14,7 @@ use tidelog_broker::service::cluster::{ClusterDescription, ClusterService};
 use tidelog_broker::service::connections::ConnectionService;
 use tidelog_broker::service::load::{LoadService, Span};
 use tidelog_broker::service::moves::MoveService;
+use tidelog_broker::service::queues::QueueService;
 use tidelog_broker::service::topics::{
     ConfigChanges, MAX_CREATE_WAIT, NewPartitions, NewTopic, TopicService,
 };
@@ -39,6 +40,7 @@ pub(crate) struct AdminApi {
     moves: MoveService,
     bucket: BucketService,
     load: Arc<LoadService>,
+    queues: QueueService,
     connections: Arc<ConnectionService>,
     callers: Callers,
 }
@@ -52,6 +54,7 @@ impl AdminApi {
             moves: services.moves.clone(),
             bucket: services.bucket.clone(),
             load: Arc::clone(&services.load),
+            queues: services.queues.clone(),
             connections: Arc::clone(&services.connections),
             callers,
         }
@@ -485,6 +488,7 @@ impl Admin for AdminApi {
             self.load.listener_connections(),
             self.load.shared_limits(&caller),
             self.bucket.describe(&caller).map_err(denied)?,
+            self.queues.warnings(&caller).map_err(denied)?,
         )))
     }
 

@@ -102,7 +102,6 @@ fn error_for(hindrance: &Hindrance, wait: Duration) -> Option<Error> {
         | HindranceKind::ListFull
         | HindranceKind::DeadLettersStuck
         | HindranceKind::DeadLettersUnread
-        | HindranceKind::RecordsLost
         | HindranceKind::NoOwner => return None,
         HindranceKind::TopicDeleted
         | HindranceKind::NoLeader

@@ -87,8 +87,7 @@ pub struct QueueMessage {
 pub struct Hindrance {
     /// `topic_deleted`, `no_leader`, `unreadable`, `lock_limit`, `list_full`, `dead_letters_stuck`,
     /// `open_transaction`, `throttled` or `unavailable`. A summary may also have
-    /// `dead_letters_unread`, `no_owner` or `records_lost`, which hold up no delivery. Newer
-    /// brokers may add kinds.
+    /// `dead_letters_unread` or `no_owner`, which hold up no delivery. Newer brokers may add kinds.
     pub kind: String,
     /// A description of what happened, and of what to do.
     pub message: String,

@@ -56,6 +56,11 @@ impl Route {
         self.stored.is_empty() && self.memory.is_empty() && self.suspended.is_empty()
     }
 
+    /// True if a copy goes to a disk, at once or as a dead letter.
+    pub fn may_store(&self) -> bool {
+        !self.stored.is_empty() || self.memory.iter().any(|id| id.sends_letters())
+    }
+
     /// Returns the first of the route's queues on `target`'s topic that takes the message, or else
     /// `target`. Their filters may differ.
     pub fn taker<'a>(

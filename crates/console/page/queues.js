@@ -13,7 +13,6 @@ import { count, duration, rate } from './text.js';
 const CONDITIONS = {
   dead_letters_unread: 'unread dead letters',
   no_owner: 'no owner',
-  records_lost: 'lost records',
 };
 
 /** @type {(page: Page, topic?: string) => void} */

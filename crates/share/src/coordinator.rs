@@ -301,7 +301,6 @@ impl Coordinator {
                     queue.tenants.note_served(tenant);
                 }
             }
-            Note::Loss(reason) => queue.loss = Some((reason, now)),
             Note::NothingToGrant => queue.should_grant = false,
             Note::Count(totals) => {
                 if queue.meter.is_empty() {

@@ -72,7 +72,7 @@ impl DropReason {
     }
 
     /// If no user has asked for such a drop, returns its cause and its cure.
-    pub const fn loss(self) -> Option<&'static str> {
+    pub const fn loss(self) -> Option<(&'static str, &'static str)> {
         Some(match self {
             Self::Rejected
             | Self::Expired
@@ -82,20 +82,25 @@ impl DropReason {
             | Self::Discarded
             | Self::QueueDeleted
             | Self::Compacted => return None,
-            Self::Deleted => {
-                "retention or a trim deleted them; to prevent this, add workers, set \
-                 share.retention.hold=true, or raise retention.bytes"
-            }
-            Self::SickBroker => "its sick broker did not take them; check that broker",
-            Self::ListFull => "it had too many dead ones; redrive or discard those sooner",
-            Self::NoRoute => "its dead-letter exchange had no queue for them; bind one",
-            Self::TargetFull => "a queue of its dead-letter exchange was full; raise that queue's length",
-            Self::Circle => {
-                "its dead-letter exchange led only to queues in which they had died before; bind another"
-            }
-            Self::LetterFailed => {
-                "they could not be sent to its dead-letter exchange; use a queue that is not exclusive"
-            }
+            Self::Deleted => (
+                "retention or a trim deleted them",
+                "add workers, set share.retention.hold=true, or raise retention.bytes",
+            ),
+            Self::SickBroker => ("its sick broker did not take them", "check that broker"),
+            Self::ListFull => ("it had too many dead ones", "redrive or discard those sooner"),
+            Self::NoRoute => ("its dead-letter exchange had no queue for them", "bind one"),
+            Self::TargetFull => (
+                "a queue of its dead-letter exchange was full",
+                "raise that queue's length",
+            ),
+            Self::Circle => (
+                "its dead-letter exchange led only to queues in which they had died before",
+                "bind another",
+            ),
+            Self::LetterFailed => (
+                "they could not be sent to its dead-letter exchange",
+                "use a queue that is not exclusive",
+            ),
         })
     }
 }

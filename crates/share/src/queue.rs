@@ -10,7 +10,6 @@ use tidelog_types::{GroupId, QueueId, TopicIdPartition};
 
 use crate::command::Credit;
 use crate::consumers::Consumers;
-use crate::drops::DropReason;
 use crate::ids::SessionId;
 use crate::index::Rules;
 use crate::meter::Meter;
@@ -61,8 +60,6 @@ pub(crate) struct Queue {
     /// The time under which the schedule lists the queue.
     pub(crate) wake: Option<Duration>,
     pub(crate) totals: Totals,
-    /// The last drop that no user asked for, and its time.
-    pub(crate) loss: Option<(DropReason, Duration)>,
     pub(crate) meter: Meter,
 }
 

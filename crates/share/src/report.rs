@@ -8,7 +8,7 @@ use std::time::Duration;
 use tidelog_cluster::image::MetadataIndex;
 use tidelog_types::{HindranceKind, Offset, TopicIdPartition, TopicName, plural};
 
-use crate::drops::{DropReason, Drops};
+use crate::drops::Drops;
 use crate::ids::Place;
 use crate::record::{DeadCause, Disposition};
 
@@ -22,8 +22,6 @@ pub struct QueueReport {
     /// The number of records that consumers have room for.
     pub room: u64,
     pub totals: Totals,
-    /// The reason of the last drop that no user asked for, if that was recent.
-    pub loss: Option<DropReason>,
     /// The last seconds. `None` from an older coordinator.
     pub recent: Option<Period>,
     /// The coordinator's version of the metadata.
@@ -192,8 +190,6 @@ pub enum Hindrance {
     ExchangeStuck(Arc<str>),
     /// Takes the place of `NoOwner` for such a queue.
     ExchangeWithoutOwner,
-    /// The queue has dropped so many records for a reason that no user chose, some of them lately.
-    Loss(DropReason, u64),
     /// The queue is deleted, and this hindrance keeps it from sending its last dead letters.
     Ending(Box<Self>),
     /// A hindrance of the partition with this name.
@@ -214,7 +210,6 @@ impl Hindrance {
             Self::Unavailable(_) => HindranceKind::Unavailable,
             Self::DeadLettersUnread(..) => HindranceKind::DeadLettersUnread,
             Self::NoOwner(_) | Self::ExchangeWithoutOwner => HindranceKind::NoOwner,
-            Self::Loss(..) => HindranceKind::RecordsLost,
             Self::InPartition(_, hindrance) | Self::Ending(hindrance) => hindrance.kind(),
         }
     }
@@ -281,12 +276,6 @@ impl fmt::Display for Hindrance {
             Self::ExchangeWithoutOwner => f.write_str(
                 "no rule can stop it from sending dead records to its dead-letter exchange; check that \
                  exchange's bindings, and run `tidelog queue take-over`",
-            ),
-            Self::Loss(reason, records) => write!(
-                f,
-                "it dropped {}, because {}",
-                plural(*records, "record"),
-                reason.loss().unwrap_or(reason.name())
             ),
             Self::Ending(hindrance) => write!(
                 f,

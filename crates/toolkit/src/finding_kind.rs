@@ -34,6 +34,7 @@ pub enum FindingKind {
     QueueStands,
     QueueWithoutWorkers,
     QueuesNotChecked,
+    QuotaReached,
     SignOnFails,
     TransactionHangs,
     TransactionsNotChecked,

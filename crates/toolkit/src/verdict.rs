@@ -128,13 +128,11 @@ pub fn findings(cluster: &ClusterDescription, figures: &Figures) -> Vec<HealthFi
     }
     found.extend(partitions(cluster));
     for (id, broker) in figures {
-        found.extend(
-            broker
-                .troubles
-                .iter()
-                .map(|trouble| troubled_broker(*id, trouble)),
-        );
+        for trouble in &broker.troubles {
+            found.push(troubled_broker(*id, trouble).error(format!("broker {id}: {}", trouble.message)));
+        }
     }
+    found.extend(warnings(figures));
     found.extend(ailing_brokers(cluster, figures));
     found.extend(bucket::findings(figures));
     found.sort_by_key(|finding| finding.severity != Severity::Error);
@@ -152,6 +150,16 @@ pub fn replacement(cluster: &ClusterDescription, figures: &Figures, broker: u32)
         report.advice()
     );
     Some(Explanation::new(report.fact(), advice))
+}
+
+/// Returns the brokers' warnings about single queues and users.
+pub fn warnings(figures: &Figures) -> impl Iterator<Item = HealthFinding> {
+    figures.iter().flat_map(|(id, broker)| {
+        broker.warnings.iter().map(|warning| HealthFinding {
+            brief: warning.message.to_string(),
+            ..troubled_broker(*id, warning)
+        })
+    })
 }
 
 fn troubled_broker(id: u32, Trouble { kind, message }: &Trouble) -> HealthFinding {
@@ -177,6 +185,16 @@ fn troubled_broker(id: u32, Trouble { kind, message }: &Trouble) -> HealthFindin
             "cannot fetch the keys of an identity provider",
             message.advice(),
         ),
+        TroubleKind::RecordsLost => (
+            FindingKind::QueueLostRecords,
+            "reports that a queue lost records",
+            message.advice(),
+        ),
+        TroubleKind::QuotaReached => (
+            FindingKind::QuotaReached,
+            "refuses the writes of a user",
+            message.advice(),
+        ),
         TroubleKind::Unknown => (FindingKind::BrokerTrouble, "reports a problem", message.advice()),
     };
     let action = if action.is_empty() {
@@ -185,9 +203,7 @@ fn troubled_broker(id: u32, Trouble { kind, message }: &Trouble) -> HealthFindin
         action
     };
     let title = format!("Broker {id} {state}");
-    HealthFinding::warning(name, title, sentence(&message.fact()), sentence(action))
-        .error(format!("broker {id}: {message}"))
-        .of_broker(id)
+    HealthFinding::warning(name, title, sentence(&message.fact()), sentence(action)).of_broker(id)
 }
 
 fn absent_brokers(cluster: &ClusterDescription) -> impl Iterator<Item = HealthFinding> {

@@ -25,12 +25,10 @@ pub enum HindranceKind {
     DeadLettersUnread,
     /// The queue copies dead records without any user's rights. Deliveries go on.
     NoOwner,
-    /// The queue has lately dropped records, and no user asked for that. Deliveries go on.
-    RecordsLost,
 }
 
 impl HindranceKind {
-    const ALL: [Self; 12] = [
+    const ALL: [Self; 11] = [
         Self::TopicDeleted,
         Self::NoLeader,
         Self::Unreadable,
@@ -42,7 +40,6 @@ impl HindranceKind {
         Self::Unavailable,
         Self::DeadLettersUnread,
         Self::NoOwner,
-        Self::RecordsLost,
     ];
 
     /// Returns the name in gRPC responses and in JSON.
@@ -59,7 +56,6 @@ impl HindranceKind {
             Self::Unavailable => "unavailable",
             Self::DeadLettersUnread => "dead_letters_unread",
             Self::NoOwner => "no_owner",
-            Self::RecordsLost => "records_lost",
         }
     }
 
@@ -75,11 +71,7 @@ impl HindranceKind {
             }
             Self::NoOwner => "check who reads that topic, and run `tidelog queue take-over`",
             Self::Unavailable => "retry, and check the cluster's health",
-            Self::DeadLettersStuck
-            | Self::DeadLettersUnread
-            | Self::OpenTransaction
-            | Self::Throttled
-            | Self::RecordsLost => "",
+            Self::DeadLettersStuck | Self::DeadLettersUnread | Self::OpenTransaction | Self::Throttled => "",
         }
     }
 
@@ -96,7 +88,7 @@ mod tests {
     #[test]
     fn released_names_of_hindrances_stay_known() {
         let names = "topic_deleted no_leader unreadable lock_limit list_full dead_letters_stuck \
-                     open_transaction throttled unavailable dead_letters_unread no_owner records_lost";
+                     open_transaction throttled unavailable dead_letters_unread no_owner";
         let kinds: Vec<_> = names.split(' ').filter_map(HindranceKind::from_name).collect();
         assert_eq!(kinds, HindranceKind::ALL);
         assert_eq!(HindranceKind::from_name("paused"), None);

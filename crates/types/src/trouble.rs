@@ -2,7 +2,7 @@
 
 use crate::advice::Explanation;
 
-/// A problem that makes a broker refuse some requests although it is ready.
+/// A problem of a broker that is ready. Most kinds make it refuse some requests.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Trouble {
     /// The kind, for programs.
@@ -22,6 +22,10 @@ pub enum TroubleKind {
     MessageIdsFull,
     /// The keys of an identity provider cannot be fetched.
     SignOnFails,
+    /// A queue has lately dropped records, and no user asked for that. This is only a warning.
+    RecordsLost,
+    /// A user's topics have reached its quota of stored bytes. This is only a warning.
+    QuotaReached,
     /// A cause that only a newer version knows.
     Unknown,
 }

@@ -16,7 +16,7 @@ use tidelog_proto::v1;
 use tidelog_types::advice::HasAdvice;
 use tidelog_types::bucket::BucketReport;
 use tidelog_types::sickness::Stage;
-use tidelog_types::{BrokerId, ErrorCode, LimitUse, PartitionRegistration, Refusal, TopicName};
+use tidelog_types::{BrokerId, ErrorCode, LimitUse, PartitionRegistration, Refusal, TopicName, Trouble};
 
 use crate::page::Page;
 use crate::refusals::invalid_token;
@@ -42,6 +42,7 @@ pub(super) fn about(
     listener_connections: BTreeMap<String, u64>,
     shared_limits: Vec<LimitUse>,
     bucket: Option<BucketReport>,
+    warnings: Vec<Trouble>,
 ) -> v1::DescribeBrokerResponse {
     let disk = (about.disk)();
     let troubles = about.health.troubles();
@@ -65,6 +66,7 @@ pub(super) fn about(
         feature_level: FeatureLevel::NEWEST.0,
         troubles: troubles.iter().map(|one| one.message.to_string()).collect(),
         trouble_details: troubles.into_iter().map(v1::Trouble::from).collect(),
+        warnings: warnings.into_iter().map(Into::into).collect(),
         disk_used_bytes: disk.used_bytes,
         bucket: bucket.map(Into::into),
         replacements: replacements.collect(),

@@ -4,11 +4,12 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use tidelog_metadata::Metadata;
 use tidelog_types::{BrokerId, GroupId, Offset, Refusal, TopicIdPartition};
 use tokio::sync::{mpsc, oneshot};
 
-use super::calls::{Answer, Call, unexpected};
+use super::calls::{Answer, Call, UserBytes, unexpected};
 use super::forwarding::Forwarder;
 use super::leader::Leader;
 use super::link::Links;
@@ -29,6 +30,8 @@ pub(crate) struct Brokers {
     pub(super) mailboxes: Mailboxes,
     pub(super) trims: mpsc::Sender<Trim>,
     pub(crate) losses: Losses,
+    /// The last count at this broker, for others to read.
+    pub(crate) stored_bytes: Mutex<UserBytes>,
     /// It is built on the queues, and so comes later.
     pub(super) forwarder: OnceLock<Weak<dyn Forwarder>>,
 }
@@ -40,6 +43,18 @@ impl Brokers {
             self.serve(call).await
         } else {
             Box::pin(self.links.call(broker, call)).await
+        }
+    }
+
+    pub(crate) fn own_id(&self) -> BrokerId {
+        self.metadata.broker()
+    }
+
+    /// Returns another broker's last count of stored bytes.
+    pub(crate) async fn stored_at(&self, broker: BrokerId) -> Result<UserBytes, Refusal> {
+        match self.call(broker, Call::StoredBytes).await? {
+            Answer::StoredBytes(users) => Ok(users),
+            _ => Err(unexpected()),
         }
     }
 
@@ -80,6 +95,9 @@ impl Brokers {
                     let _ = trims.send((partition, reply)).await;
                     result.await.map_err(|_| unexpected())?.map(Answer::Offset)
                 })
+            }
+            Call::StoredBytes => {
+                std::future::ready(Ok(Answer::StoredBytes(self.stored_bytes.lock().clone()))).boxed()
             }
             Call::HasGroup(group) => has_group(self.groups.clone(), group).boxed(),
         }

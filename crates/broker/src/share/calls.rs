@@ -1,5 +1,7 @@
 //! The calls that the roles of a queue make to each other, and their answers.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use tidelog_cluster::ids::BrokerIncarnation;
 use tidelog_record::{HeaderRef, NewRecord};
@@ -8,7 +10,7 @@ use tidelog_share::scan::{Scan, ScanResult};
 use tidelog_share::{Reply, Request, Span};
 use tidelog_types::{
     BrokerId, ErrorCode, GroupId, LeaderEpoch, Offset, PartitionIndex, QueueId, RecordOffset, Refusal,
-    TopicId, TopicIdPartition,
+    TopicId, TopicIdPartition, UserName,
 };
 
 /// Memory that a record or a header takes beside its bytes. It also covers their encoding.
@@ -35,6 +37,8 @@ pub(super) enum Call {
     FirstUnread(PartitionIndex, TopicIdPartition),
     /// Asks a leader to delete the records that are kept only by default, and for its log start.
     TrimFinished(TopicIdPartition),
+    /// Asks for a broker's last count of stored bytes.
+    StoredBytes,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -49,7 +53,11 @@ pub(super) enum Answer {
     Deliver(Vec<Reception>),
     HasGroup(bool),
     Offset(Offset),
+    StoredBytes(UserBytes),
 }
+
+/// The size of each user's topics at one broker. Only users with a quota are counted.
+pub(crate) type UserBytes = BTreeMap<UserName, u64>;
 
 /// Messages for the memory queues of one broker. Its sender has one under way, and may repeat it.
 #[derive(Debug, Clone, PartialEq, Eq)]

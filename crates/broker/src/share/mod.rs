@@ -29,7 +29,7 @@
 
 mod acknowledgements;
 mod batches;
-mod brokers;
+pub(crate) mod brokers;
 pub mod calls;
 pub(crate) mod codec;
 pub mod coordinators;

@@ -49,6 +49,7 @@ pub fn start(
         groups,
         mailboxes: Mailboxes::default(),
         losses: Losses::new(metrics),
+        stored_bytes: parking_lot::Mutex::default(),
         forwarder: OnceLock::new(),
     });
     let leaders = PartitionLeaders {

@@ -53,6 +53,7 @@ pub(super) fn call_to(call: Call) -> WireCall {
             partition: Some(partition_to(partition)),
         }),
         Call::TrimFinished(partition) => WireCall::TrimFinished(partition_to(partition)),
+        Call::StoredBytes => WireCall::StoredBytes(true),
         Call::HasGroup(group) => WireCall::HasGroup(group.to_string()),
         Call::HasReader(partition, topic_id) => {
             WireCall::HasReader(partition_to(TopicIdPartition { topic_id, partition }))
@@ -77,6 +78,7 @@ pub(super) fn call_from(call: WireCall) -> Option<Call> {
             partition_from(&call.partition?)?,
         ),
         WireCall::TrimFinished(partition) => Call::TrimFinished(partition_from(&partition)?),
+        WireCall::StoredBytes(_) => Call::StoredBytes,
         WireCall::HasGroup(group) => Call::HasGroup(group.parse().ok()?),
         WireCall::HasReader(range) => {
             let TopicIdPartition { topic_id, partition } = partition_from(&range)?;
@@ -110,6 +112,12 @@ pub(super) fn answer_to(answer: Result<Answer, Refusal>) -> WireAnswer {
             receptions: all.into_iter().map(|one| reception_to(one).into()).collect(),
         }),
         Ok(Answer::Offset(offset)) => WireAnswer::Offset(offset.0),
+        Ok(Answer::StoredBytes(users)) => WireAnswer::StoredBytes(peer::ShareStoredBytes {
+            users: users
+                .into_iter()
+                .map(|(user, bytes)| (user.to_string(), bytes))
+                .collect(),
+        }),
         Ok(Answer::HasGroup(exists)) => WireAnswer::HasGroup(exists),
     }
 }
@@ -132,6 +140,13 @@ pub(super) fn answer_from(answer: Option<WireAnswer>) -> Result<Answer, Refusal>
             all.collect::<Option<_>>().map(Answer::Deliver)
         }
         WireAnswer::Offset(offset) => Some(Answer::Offset(Offset(offset))),
+        WireAnswer::StoredBytes(count) => {
+            let all = count
+                .users
+                .into_iter()
+                .map(|(user, bytes)| Some((user.parse().ok()?, bytes)));
+            all.collect::<Option<_>>().map(Answer::StoredBytes)
+        }
         WireAnswer::HasGroup(exists) => Some(Answer::HasGroup(exists)),
         reply => replies::from(reply).map(Answer::Decision),
     };

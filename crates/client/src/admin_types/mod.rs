@@ -354,6 +354,8 @@ pub struct BrokerReport {
     pub figures: BrokerFigures,
     /// The troubles of `figures`, each with its kind.
     pub troubles: Vec<tidelog_types::Trouble>,
+    /// Problems that concern single queues or users, and leave the broker healthy.
+    pub warnings: Vec<tidelog_types::Trouble>,
     /// How far the replicas of each broker that is down are replaced, by that broker's id. Only
     /// the metadata leader reports this.
     pub replacements: BTreeMap<u32, tidelog_types::advice::Explanation>,

@@ -262,6 +262,7 @@ pub(crate) async fn describe_broker(channel: Channel, timeout: Duration) -> Resu
     Ok(BrokerReport {
         figures,
         troubles,
+        warnings: response.warnings.iter().map(Into::into).collect(),
         replacements: response.replacements.into_iter().map(replacement).collect(),
         bucket: response.bucket.map(Into::into),
         sick_broker: response.sick_broker.as_ref().and_then(sick_broker),

@@ -18,6 +18,19 @@ pub struct MemoryQueueId {
 }
 
 impl MemoryQueueId {
+    /// Notes in the token whether the queue has a dead-letter exchange. Only the queue's broker knows
+    /// its declaration, but any broker must know whether a message to it can end on a disk.
+    #[must_use]
+    pub const fn with_letters(mut self, sends_letters: bool) -> Self {
+        self.token = self.token & !1 | sends_letters as u128;
+        self
+    }
+
+    /// It is arbitrary for the queue of a broker that does not speak feature level 6.
+    pub const fn sends_letters(self) -> bool {
+        self.token & 1 == 1
+    }
+
     /// Returns the name of a queue that was declared without one.
     pub fn name(self) -> String {
         format!("{GENERATED_PREFIX}{}", self.text())

@@ -12,6 +12,8 @@ impl From<Trouble> for v1::Trouble {
             TroubleKind::DamagedData => v1::TroubleKind::DamagedData,
             TroubleKind::MessageIdsFull => v1::TroubleKind::MessageIdsFull,
             TroubleKind::SignOnFails => v1::TroubleKind::SignOnFails,
+            TroubleKind::RecordsLost => v1::TroubleKind::RecordsLost,
+            TroubleKind::QuotaReached => v1::TroubleKind::QuotaReached,
             TroubleKind::Unknown => v1::TroubleKind::Unspecified,
         };
         Self {
@@ -29,6 +31,8 @@ impl From<&v1::Trouble> for Trouble {
             v1::TroubleKind::DamagedData => TroubleKind::DamagedData,
             v1::TroubleKind::MessageIdsFull => TroubleKind::MessageIdsFull,
             v1::TroubleKind::SignOnFails => TroubleKind::SignOnFails,
+            v1::TroubleKind::RecordsLost => TroubleKind::RecordsLost,
+            v1::TroubleKind::QuotaReached => TroubleKind::QuotaReached,
             v1::TroubleKind::Unspecified => TroubleKind::Unknown,
         };
         let message = Explanation::from_whole(trouble.message.clone(), &trouble.advice);
@@ -54,11 +58,13 @@ impl v1::DescribeBrokerResponse {
 mod tests {
     use super::*;
 
-    const KINDS: [TroubleKind; 5] = [
+    const KINDS: [TroubleKind; 7] = [
         TroubleKind::DiskFull,
         TroubleKind::DamagedData,
         TroubleKind::MessageIdsFull,
         TroubleKind::SignOnFails,
+        TroubleKind::RecordsLost,
+        TroubleKind::QuotaReached,
         TroubleKind::Unknown,
     ];
 

@@ -51,7 +51,6 @@ pub(crate) enum Note {
     Served(Vec<u64>),
     NothingToGrant,
     Count(Box<Totals>),
-    Loss(DropReason),
     Partition(TopicIdPartition, PartitionNote),
 }
 
@@ -304,9 +303,6 @@ impl<'a> Builder<'a> {
                 reason,
                 records,
             });
-            if reason.loss().is_some() {
-                self.note(Note::Loss(reason));
-            }
         }
         self.decision
     }

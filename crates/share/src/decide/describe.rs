@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use tidelog_cluster::queue::QueueSettings;
 use tidelog_types::{Offset, Refusal, TopicIdPartition};
@@ -16,8 +15,6 @@ use crate::report::{PartitionReport, Phase, QueueReport, RecordReport, WorkerRep
 
 /// Maximum number of workers' names in a report.
 const MAX_WORKERS: usize = 100;
-/// Time for which a report names a loss.
-const LOSS_MEMORY: Duration = Duration::from_hours(1);
 /// Maximum number of entries that one peek looks at.
 const PEEK_ENTRIES: usize = 10_000;
 
@@ -70,9 +67,6 @@ pub(super) fn queue(context: &Context<'_>, settings: &QueueSettings) -> QueueRep
         workers: workers.into_values().take(MAX_WORKERS).collect(),
         room: queue.room(),
         totals: queue.totals,
-        loss: queue
-            .loss
-            .and_then(|(reason, at)| (context.at.now.monotonic < at + LOSS_MEMORY).then_some(reason)),
         recent: Some(queue.meter.recent(context.at.now)),
         metadata_index: context.at.metadata_index,
     }

@@ -74,11 +74,7 @@ fn dropped_records_are_counted_and_hold_no_retention() {
     let held = rig.receive(1, 1);
     assert!(rig.ack(&held, 2, REJECT));
     assert_eq!((rig.counts(), rig.report().totals.drops.dead()), ([0; 4], 3));
-    let report = rig.report();
-    assert_eq!(
-        (report.totals.drops[DropReason::MaxLength], report.loss),
-        (2, None)
-    );
+    assert_eq!(rig.report().totals.drops[DropReason::MaxLength], 2);
     assert_eq!(
         rig.call(Request::Hold(place().partition, Offset(3))),
         Reply::Hold(Offset(3))
@@ -119,9 +115,7 @@ fn dead_records_stay_until_their_exchange_has_them() {
         (rig.counts(), rig.report().totals.drops.dead()),
         ([0, 0, 0, 1], 1)
     );
-    assert_eq!(rig.report().loss, Some(DropReason::NoRoute));
-    rig.pass(Duration::from_hours(1));
-    assert_eq!(rig.report().loss, None);
+    assert_eq!(rig.report().totals.drops[DropReason::NoRoute], 1);
 }
 
 #[test]

@@ -14,7 +14,6 @@ pub fn condition(hindrance: &Hindrance) -> (FindingKind, &'static str) {
     match HindranceKind::from_name(&hindrance.kind) {
         Some(HindranceKind::DeadLettersUnread) => (FindingKind::DeadLettersUnread, "has unread dead letters"),
         Some(HindranceKind::NoOwner) => (FindingKind::QueueWithoutOwner, "has no owner"),
-        Some(HindranceKind::RecordsLost) => (FindingKind::QueueLostRecords, "has lost records"),
         Some(
             HindranceKind::TopicDeleted
             | HindranceKind::NoLeader

@@ -125,6 +125,7 @@ mod tests {
                 feature_level: 5,
             },
             troubles: Vec::new(),
+            warnings: Vec::new(),
             replacements: BTreeMap::new(),
             sick_broker: None,
             bucket,

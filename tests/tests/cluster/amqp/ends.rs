@@ -13,6 +13,7 @@ use tidelog_tests::amqp::methods::{
 };
 use tidelog_tests::amqp::{self, connect, stored_bodies};
 use tidelog_tests::cluster::{Cluster, READY};
+use tidelog_tests::program::{Program, stderr};
 use tidelog_tests::steps::queues::{self, TIMEOUT, run_all};
 use tidelog_tests::wait;
 
@@ -134,14 +135,26 @@ async fn missing_target(cluster: &Cluster) -> Result<()> {
         connect(cluster, 1).await?,
         queues::connect(cluster).await?.admin(),
     );
-    worker
-        .call(declare_with("careless", Durable, &letters_to("nowhere")))
-        .await?;
-    reject_one(&mut worker, "careless").await?;
+    for (queue, flag) in [("careless", Durable), ("fleeting", Exclusive)] {
+        worker
+            .call(declare_with(queue, flag, &letters_to("nowhere")))
+            .await?;
+        reject_one(&mut worker, queue).await?;
+    }
     wait::until("the loss", TIMEOUT, async || {
-        let queue = admin.queue_details("careless").await?;
-        let why = queue.description.summary.hindrance.context("no hindrance")?;
-        ensure!(why.kind == "records_lost" && queue.dropped == [("no_route".to_owned(), 1)].into());
+        ensure!(admin.queue_details("careless").await?.dropped == [("no_route".to_owned(), 1)].into());
+        Ok(())
+    })
+    .await?;
+    worker.call(delete("careless")).await?;
+    wait::until("the warnings", TIMEOUT, async || {
+        let output = Program::of(cluster).run(&["cluster", "health"])?;
+        let shown = stderr(&output) + &String::from_utf8(output.stdout)?;
+        let names = |queue| shown.contains(&format!("queue \"{queue}\" has lost 1 record"));
+        ensure!(
+            output.status.success() && names("careless") && names("fleeting"),
+            "{shown}"
+        );
         Ok(())
     })
     .await

@@ -4,8 +4,10 @@ use anyhow::{Context, Result, ensure};
 use tidelog_amqp::method::QueueDeclare;
 use tidelog_amqp::{Method, Value};
 use tidelog_tests::amqp::client::{AmqpClient, Login};
-use tidelog_tests::amqp::methods::Flag::Durable;
-use tidelog_tests::amqp::methods::{bind, consume, declare, declare_with, exchange, prefetch, purge, unbind};
+use tidelog_tests::amqp::methods::Flag::{Durable, Exclusive};
+use tidelog_tests::amqp::methods::{
+    DEAD_LETTER_EXCHANGE, bind, consume, declare, declare_with, exchange, prefetch, purge, unbind,
+};
 use tidelog_tests::cluster::{Cluster, READY};
 use tidelog_tests::program::stderr;
 use tidelog_tests::{amqp, secure, wait};
@@ -20,12 +22,20 @@ struct Site {
 
 impl Site {
     async fn start(brokers: u32) -> Result<Self> {
+        Self::with_replicas(brokers, brokers).await
+    }
+
+    /// The topics that are declared at broker 1 get so many replicas.
+    async fn with_replicas(brokers: u32, replicas: u32) -> Result<Self> {
         let mut cluster = Cluster::prepare(brokers, false, &amqp::LISTEN)?;
         secure::configure(&mut cluster)?;
         cluster.broker(1).set_env(
             "TIDELOG__LISTENERS__MAX_CONNECTIONS_PER_ADDRESS",
             MAX_CONNECTIONS.to_string(),
         );
+        cluster
+            .broker(1)
+            .set_env("TIDELOG__DEFAULTS__REPLICATION_FACTOR", replicas.to_string());
         let cluster = cluster.started().await?;
         let passwords = ["ada", "eve"].map(|user| {
             let [topics, groups] = ["topic", "group"].map(|kind| format!("{kind}:{user}*"));
@@ -220,6 +230,44 @@ async fn quota_stops_one_user_and_frees_only_what_all_have_finished() -> Result<
     for topic in kept {
         assert_eq!(site.log_start(topic).await?, 0, "{topic}");
     }
+    Ok(())
+}
+
+#[tokio::test]
+async fn quota_holds_without_a_replica_and_behind_an_exclusive_queue() -> Result<()> {
+    let site = Site::with_replicas(2, 1).await?;
+    let client = secure::client(&site.cluster, "admin").connect().await?;
+    let mut eve = site.connect("eve").await?;
+    let mut far = None;
+    for number in 0..50 {
+        let queue = format!("eve-{number}");
+        eve.declare(&queue, Durable).await?;
+        if client.admin().describe_topic(&queue).await?.partitions[0].replicas == [2] {
+            far = Some(queue);
+            break;
+        }
+    }
+    let far = far.context("broker 1 has every topic")?;
+    let letters = [
+        (DEAD_LETTER_EXCHANGE, "".into()),
+        ("x-dead-letter-routing-key", far.as_str().into()),
+    ];
+    eve.call(declare_with("eve-delay", Exclusive, &letters)).await?;
+    eve.declare("eve-replies", Exclusive).await?;
+    site.run("quota set eve --stored 1500000")?;
+    for _ in 0..3 {
+        eve.put("", &far, &"a".repeat(500_000)).await?;
+    }
+    wait::until("the quota", READY, async || {
+        eve.put("", &far, "a").await.err().context("eve can publish")
+    })
+    .await?;
+    ensure!(eve.put("", "eve-delay", "a").await.is_err());
+    assert_eq!(eve.inbox.nacks, 2);
+    eve.inbox.nacks = 0;
+    eve.put("", "eve-replies", "a").await?;
+    let health = site.run("cluster health --wait 1m")?;
+    ensure!(health.contains("the topics of user eve take"), "{health}");
     Ok(())
 }
 

@@ -35,10 +35,11 @@ impl ExchangeService {
     /// Returns the id of a queue for direct replies, which leaves nothing in the metadata.
     pub fn new_memory_id(&self, caller: &Caller) -> Result<MemoryQueueId, Refusal> {
         caller.authorize_any_user()?;
-        Ok(MemoryQueueId {
+        let id = MemoryQueueId {
             owner: self.tenure()?.incarnation(),
             token: rand::random(),
-        })
+        };
+        Ok(id.with_letters(false))
     }
 
     /// Declares a memory queue. One without a name gets one, and writes nothing until it is bound.
@@ -55,7 +56,9 @@ impl ExchangeService {
             caller.authorize_dead_letters(letters.as_ref())
         });
         rights(caller)?;
-        let id = self.new_memory_id(caller)?;
+        let id = self
+            .new_memory_id(caller)?
+            .with_letters(declaration.options.dead_letter_exchange.is_some());
         let edit = claimed
             .clone()
             .map(|name| request(caller, &declaration.vhost, Edit::Claim(id, name)));

@@ -120,7 +120,7 @@ impl Publisher {
         }
         // A dead letter only changes its place, and must not be lost for a quota.
         if route.origin == Origin::Client
-            && !route.stored.is_empty()
+            && route.may_store()
             && let Err(full) = caller.check_storage()
         {
             return Completion::ready(Verdict::Failed(full));

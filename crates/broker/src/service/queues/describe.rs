@@ -416,11 +416,7 @@ impl QueueService {
                             .flatten()
                             .or_else(|| owner_hindrance(caller?, image, queue))
                     };
-                    let loss = report
-                        .loss
-                        .map(|reason| Hindrance::Loss(reason, report.totals.drops[reason]));
-                    all.chain(loss)
-                        .min_by_key(|it| it.kind() == HindranceKind::OpenTransaction)
+                    all.min_by_key(|it| it.kind() == HindranceKind::OpenTransaction)
                         .or_else(of_letters)
                 })
                 .map(|why| {

@@ -8,6 +8,7 @@
 //! - `ending`: deleted ones that still owe dead letters
 //! - `purge`: empties them
 //! - `space`: deletes finished messages when space is short
+//! - `warnings`: losses and reached quotas, for the cluster's health
 //! - [`describe`]: counts, for people and for metrics
 //! - `exact`: counts that include every confirmed message
 //! - `rates`: their history, and the records that arrive behind a long backlog
@@ -44,6 +45,7 @@ pub mod send;
 mod share_groups;
 mod space;
 pub mod sqs_id;
+mod warnings;
 pub mod with_topic;
 pub mod work;
 

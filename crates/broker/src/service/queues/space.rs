@@ -39,7 +39,7 @@ impl QueueService {
     /// Counts the users' stored bytes, and makes room. Runs until it is dropped.
     pub async fn watch_space(self, authorizer: Arc<Authorizer>) {
         tokio::join!(
-            authorizer.count_stored(&self.shared.replicas),
+            authorizer.count_stored(&self.shared.replicas, self.shared.dispatcher.brokers()),
             self.make_room(&authorizer)
         );
     }

@@ -73,7 +73,8 @@ pub(super) fn from(reply: Wire) -> Option<Reply> {
         | Wire::PublishedOnce(_)
         | Wire::Delivered(_)
         | Wire::HasGroup(_)
-        | Wire::Offset(_) => {
+        | Wire::Offset(_)
+        | Wire::StoredBytes(_) => {
             return None;
         }
     })
@@ -139,7 +140,6 @@ fn hindrance_to(hindrance: Hindrance) -> Option<peer::ShareHindrance> {
         | Hindrance::Throttled
         | Hindrance::Unavailable(_)
         | Hindrance::DeadLettersUnread(..)
-        | Hindrance::Loss(..)
         | Hindrance::Ending(_)
         | Hindrance::NoOwner(_)
         | Hindrance::ExchangeStuck(_)
@@ -264,7 +264,6 @@ fn queue_to(report: QueueReport) -> peer::ShareQueueReport {
             .map(|(reason, records)| (reason.name().to_owned(), records))
             .collect(),
         dead_lettered: report.totals.dead_lettered,
-        loss: report.loss.map_or("", DropReason::name).to_owned(),
         metadata_index: report.metadata_index.0,
         flow: Some(flow_to(report.totals.flow)),
         recent: report.recent.map(period_to),
@@ -302,7 +301,6 @@ fn queue_from(report: peer::ShareQueueReport) -> Option<QueueReport> {
         drops[DropReason::ListFull] = report.lost_to_full_list;
     }
     Some(QueueReport {
-        loss: DropReason::from_name(&report.loss),
         partitions: report
             .partitions
             .into_iter()

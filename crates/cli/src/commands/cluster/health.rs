@@ -89,6 +89,7 @@ async fn check(flags: &Flags) -> Result<Check> {
     let mut found = listeners::findings(&cluster, &listeners::describe(&admin, &cluster, &figures).await);
     let sick = findings(&cluster, &figures).into_iter();
     found.extend(sick.filter(|finding| finding.name == FindingKind::BrokerSick));
+    found.extend(tidelog_toolkit::verdict::warnings(&figures));
     let bucket = bucket::findings(&figures).into_iter();
     found.extend(bucket.filter(|finding| finding.severity == Severity::Warning));
     // The search needs every broker and coordinator.

@@ -429,6 +429,7 @@ pub(super) mod tests {
         let report = BrokerReport {
             figures,
             troubles: Vec::new(),
+            warnings: Vec::new(),
             replacements: BTreeMap::new(),
             sick_broker: None,
             bucket: None,

@@ -1,11 +1,15 @@
-//! The bytes that each user's topics take at this broker, against its quota.
+//! The bytes that each user's topics take at a broker, against its quota.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::RwLock;
 use tidelog_fair::{Limit, Reading};
-use tidelog_types::{ErrorCode, Refusal, UserName};
+use tidelog_types::advice::Explanation;
+use tidelog_types::{BrokerId, ErrorCode, Refusal, UserName};
+
+/// Maximum number of users that warnings name.
+const MAX_NAMED: usize = 20;
 
 /// Only users with a quota of stored bytes are counted.
 #[derive(Default)]
@@ -16,8 +20,18 @@ pub(in crate::service) struct StoredBytes {
 
 #[derive(Clone, Copy)]
 pub(in crate::service) struct Use {
+    /// The size at this broker.
     pub(in crate::service) bytes: u64,
+    /// The largest size at any broker, and that broker.
+    pub(in crate::service) fullest: (u64, BrokerId),
     pub(in crate::service) quota: u64,
+}
+
+fn explain(user: &UserName, (bytes, broker): (u64, BrokerId), quota: u64) -> Explanation {
+    Explanation::new(
+        format!("the topics of user {user} take {bytes} bytes at broker {broker}, and its quota is {quota}"),
+        "process or purge its queues, trim or permanently delete its topics, or raise the quota",
+    )
 }
 
 impl StoredBytes {
@@ -35,23 +49,33 @@ impl StoredBytes {
             .collect()
     }
 
+    /// Describes the users that have reached their quota at this broker.
+    pub(in crate::service) fn reached(&self) -> Vec<Explanation> {
+        let users = self.users.read();
+        let mut full: Vec<_> = users.iter().filter(|(_, own)| own.bytes >= own.quota).collect();
+        full.sort_by_key(|(user, _)| *user);
+        let named = full.into_iter().take(MAX_NAMED);
+        named
+            .map(|(user, own)| explain(user, own.fullest, own.quota))
+            .collect()
+    }
+
     /// Refuses a user at its quota. `quota` returns the latest one, so that a raise acts at once.
     pub(in crate::service) fn check(
         &self,
         user: &UserName,
         quota: impl FnOnce() -> Option<u64>,
     ) -> Result<(), Refusal> {
-        let Some(bytes) = self.users.read().get(user).map(|own| own.bytes) else {
+        let Some(fullest) = self.users.read().get(user).map(|own| own.fullest) else {
             return Ok(());
         };
-        let Some(quota) = quota().filter(|quota| bytes >= *quota) else {
+        let Some(quota) = quota().filter(|quota| fullest.0 >= *quota) else {
             return Ok(());
         };
         self.refusals.fetch_add(1, Ordering::Relaxed);
-        let text =
-            format!("the topics of user {user} take {bytes} bytes at this broker, and its quota is {quota}");
-        Err(Refusal::new(ErrorCode::PolicyViolation, text).with_advice(
-            "process or purge its queues, trim or permanently delete its topics, or raise the quota",
+        Err(Refusal::explained(
+            ErrorCode::PolicyViolation,
+            explain(user, fullest, quota),
         ))
     }
 
