@@ -105,7 +105,9 @@ fn settings_of(options: &QueueOptions) -> (Settings, Option<u64>) {
         max_priority: options.max_priority,
         delivery_limit: options.delivery_limit,
     };
-    (settings, length_for(Overflow::RejectPublish))
+    // With a time to live of 0 no message waits, although a burst stands in the inbox for a moment.
+    let may_fill = |length: &u64| settings.ttl_ms != Some(0) || *length == 0;
+    (settings, length_for(Overflow::RejectPublish).filter(may_fill))
 }
 
 impl Session {

@@ -29,6 +29,7 @@ async fn no_confirmed_message_vanishes() -> Result<()> {
             "publishes behind acks",
             publishes_behind_acks(&cluster).boxed_local(),
         ),
+        ("a TTL of 0", burst_that_never_waits(&cluster).boxed_local()),
         ("a successor", successor(&cluster).boxed_local()),
         ("message ids", message_ids(&cluster).boxed_local()),
         (
@@ -158,6 +159,20 @@ async fn missing_target(cluster: &Cluster) -> Result<()> {
         Ok(())
     })
     .await
+}
+
+async fn burst_that_never_waits(cluster: &Cluster) -> Result<()> {
+    let instant = [
+        ("x-message-ttl", Value::Integer(0)),
+        ("x-max-length", Value::Integer(1)),
+        ("x-overflow", "reject-publish".into()),
+    ];
+    for (queue, flag) in [("instant", Durable), ("own-instant", Exclusive)] {
+        let mut client = connect(cluster, 1).await?;
+        client.call(declare_with(queue, flag, &instant)).await?;
+        burst(&mut client, queue, 200).await?;
+    }
+    Ok(())
 }
 
 async fn burst_within_prefetch(cluster: &Cluster) -> Result<()> {
