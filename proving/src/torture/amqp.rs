@@ -12,12 +12,12 @@ use std::time::Duration;
 use anyhow::{Context, Error, Result, anyhow, ensure};
 use parking_lot::Mutex;
 use tidelog_amqp::ReplyCode;
-use tidelog_client::Client;
+use tidelog_client::{Client, ConfigChange};
 use tidelog_tests::amqp::client::{AmqpClient, Closure, Login};
 use tidelog_tests::amqp::methods::{Flag, ack, bind, consume, declare, exchange, prefetch, requeue, text};
 use tidelog_tests::amqp::{address, stored_bodies};
 use tidelog_tests::cluster::Cluster;
-use tidelog_tests::retry::TIMEOUT;
+use tidelog_tests::retry::{TIMEOUT, insist};
 use tidelog_tests::secure;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
@@ -70,12 +70,15 @@ impl AmqpLoad {
                 secure::create_user(cluster, USER, &[("all", "topic:amqp-*"), ("all", "group:amqp-*")])?;
             load.secrets = Some((secure::certs(cluster).join(USER), password));
         }
-        let mut client = load.connect(None).await?;
+        let (mut client, admin) = (load.connect(None).await?, operator.admin());
         client.call(exchange(EXCHANGE, "fanout")).await?;
         for queue in QUEUES {
             client
                 .call_all([declare(queue, Flag::Durable), bind(EXCHANGE, queue, "")])
                 .await?;
+            // The last check reads the whole log, so a full disk must spare the finished messages.
+            let kept = ConfigChange::default().set("retention.ms", "-1");
+            insist("keeping a log", || admin.alter_topic_configs(queue, kept.clone())).await?;
         }
         client.call_all(ends::topology()).await?;
         Ok(Self(tokio::spawn(load.run(operator.clone()))))

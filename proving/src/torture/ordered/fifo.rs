@@ -20,7 +20,12 @@ pub(super) struct Fifo(Arc<SqsClient>);
 
 impl Fifo {
     pub(super) async fn create(sqs: Arc<SqsClient>) -> Result<Self> {
-        let attributes = json!({"FifoQueue": "true", "VisibilityTimeout": LOCK.as_secs().to_string()});
+        // The last check reads the whole log. With a chosen retention, a full disk spares that.
+        let attributes = json!({
+            "FifoQueue": "true",
+            "VisibilityTimeout": LOCK.as_secs().to_string(),
+            "MessageRetentionPeriod": "1209600",
+        });
         let queue = json!({"QueueName": QUEUE, "Attributes": attributes});
         sqs.call("CreateQueue", &queue).await?;
         Ok(Self(sqs))
