@@ -4,6 +4,7 @@
 mod loads;
 mod rows;
 
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -19,6 +20,7 @@ use rows::Row;
 
 /// Time before memory is read, in which RabbitMQ's idle processes collect their garbage.
 const REST: Duration = Duration::from_secs(8);
+const RABBITMQ: &str = "RabbitMQ";
 
 #[derive(Args)]
 pub(crate) struct Options {
@@ -28,6 +30,9 @@ pub(crate) struct Options {
     /// The systems to measure
     #[arg(long, value_enum, value_delimiter = ',', default_value = "tidelog,rabbitmq")]
     systems: Vec<System>,
+    /// Also measure another `tidelog`
+    #[arg(long, value_name = "PROGRAM")]
+    against: Option<PathBuf>,
     /// Take about five minutes: one round, a backlog of 100,000, and 300 queues
     #[arg(long)]
     short: bool,
@@ -52,7 +57,7 @@ enum System {
 }
 
 enum Contender {
-    Tidelog(Cluster),
+    Tidelog(&'static str, Cluster),
     Rabbitmq(Servers),
 }
 
@@ -70,7 +75,7 @@ pub(crate) async fn measure(options: &Options) -> Result<()> {
     let backlog = size(options.backlog, 100_000, 300_000);
     let mut rows = Row::value_variants().to_vec();
     rows.retain(|row| options.rows.is_empty() || options.rows.contains(row));
-    let contenders = start(&options.systems).await?;
+    let contenders = start(options).await?;
     let mut comparison = Comparison {
         loads: Loads::start(options.seconds)?,
         table: Table::new(contenders.iter().map(Contender::name)),
@@ -96,26 +101,34 @@ pub(crate) async fn measure(options: &Options) -> Result<()> {
     let table = &comparison.table;
     println!("messages of 1 KiB, a backlog of {backlog}, {queues} queues as \"many\"; {table}");
     for (line, aim) in rows.into_iter().flat_map(Row::lines) {
-        if let [(_, ours), (_, theirs)] = table.medians(line)[..] {
+        if let [(_, ours), (RABBITMQ, theirs), ..] = table.medians(line)[..] {
             println!("{line}: {}", aim.verdict(ours / theirs));
         }
     }
     Ok(())
 }
 
-async fn start(systems: &[System]) -> Result<Vec<Contender>> {
+async fn start(options: &Options) -> Result<Vec<Contender>> {
     let mut contenders = Vec::new();
-    if systems.contains(&System::Tidelog) {
-        let mut cluster = Cluster::prepare(3, false, &tidelog_tests::amqp::LISTEN)?;
-        cluster.start_all()?;
-        cluster.wait_ready(READY).await?;
-        contenders.push(Contender::Tidelog(cluster));
+    if options.systems.contains(&System::Tidelog) {
+        contenders.push(start_tidelog("Tidelog", None).await?);
     }
-    if systems.contains(&System::Rabbitmq) {
+    if options.systems.contains(&System::Rabbitmq) {
         let nodes = rabbitmq::start(rabbitmq::Protocol::Amqp).await?;
         contenders.push(Contender::Rabbitmq(nodes));
     }
+    if let Some(program) = &options.against {
+        contenders.push(start_tidelog("the other", Some(program)).await?);
+    }
     Ok(contenders)
+}
+
+async fn start_tidelog(name: &'static str, program: Option<&Path>) -> Result<Contender> {
+    let mut cluster = Cluster::prepare(3, false, &tidelog_tests::amqp::LISTEN)?;
+    (1..=3).for_each(|id| cluster.broker(id).run_program(program));
+    cluster.start_all()?;
+    cluster.wait_ready(READY).await?;
+    Ok(Contender::Tidelog(name, cluster))
 }
 
 impl Comparison {
@@ -180,14 +193,14 @@ impl Comparison {
 impl Contender {
     const fn name(&self) -> &'static str {
         match self {
-            Self::Tidelog(_) => "Tidelog",
-            Self::Rabbitmq(_) => "RabbitMQ",
+            Self::Tidelog(name, _) => name,
+            Self::Rabbitmq(_) => RABBITMQ,
         }
     }
 
     fn addresses(&self) -> Result<String> {
         match self {
-            Self::Tidelog(cluster) => {
+            Self::Tidelog(_, cluster) => {
                 let addresses = cluster.brokers().iter().map(|broker| broker.bound("amqp"));
                 Ok(addresses.collect::<Result<Vec<_>>>()?.join(","))
             }
@@ -198,7 +211,7 @@ impl Contender {
     async fn resting_mb(&self) -> Result<f64> {
         tokio::time::sleep(REST).await;
         let pids = match self {
-            Self::Tidelog(cluster) => process::pids(cluster),
+            Self::Tidelog(_, cluster) => process::pids(cluster),
             Self::Rabbitmq(nodes) => nodes.pids(),
         };
         Ok(process::pss_bytes_of(&pids)? as f64 / 1e6)
