@@ -1,5 +1,5 @@
-//! Logs, counts and remembers the drops that no user asked for, and those at a queue's end. Unlike a
-//! queue's own counts, these outlast the queue and its coordinator.
+//! Logs, counts and remembers the drops that no user asked for, and those at a queue's end. Unlike
+//! a queue's own counts, these outlast the queue and its coordinator.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;

@@ -18,8 +18,8 @@ pub struct MemoryQueueId {
 }
 
 impl MemoryQueueId {
-    /// Notes in the token whether the queue has a dead-letter exchange. Only the queue's broker knows
-    /// its declaration, but any broker must know whether a message to it can end on a disk.
+    /// Notes in the token whether the queue has a dead-letter exchange. Only the queue's broker
+    /// knows its declaration, but any broker must know whether a message to it can end on a disk.
     #[must_use]
     pub const fn with_letters(mut self, sends_letters: bool) -> Self {
         self.token = self.token & !1 | sends_letters as u128;
