@@ -215,7 +215,6 @@ fn replies() -> Vec<Reply> {
     let mut drops = Drops::default();
     drops[DropReason::NoRoute] = 6;
     let report = QueueReport {
-        loss: Some(DropReason::NoRoute),
         partitions: vec![PartitionReport {
             partition: partition(),
             offsets: Some((Offset(1), Offset(2))),
