@@ -129,7 +129,7 @@ pub fn findings(cluster: &ClusterDescription, figures: &Figures) -> Vec<HealthFi
     found.extend(partitions(cluster));
     for (id, broker) in figures {
         for trouble in &broker.troubles {
-            found.push(troubled_broker(*id, trouble).error(format!("broker {id}: {}", trouble.message)));
+            found.push(troubled_broker(*id, trouble));
         }
     }
     found.extend(warnings(figures));
@@ -157,12 +157,16 @@ pub fn warnings(figures: &Figures) -> impl Iterator<Item = HealthFinding> {
     figures.iter().flat_map(|(id, broker)| {
         broker.warnings.iter().map(|warning| HealthFinding {
             brief: warning.message.to_string(),
-            ..troubled_broker(*id, warning)
+            ..as_warning(*id, warning)
         })
     })
 }
 
-fn troubled_broker(id: u32, Trouble { kind, message }: &Trouble) -> HealthFinding {
+fn troubled_broker(id: u32, trouble: &Trouble) -> HealthFinding {
+    as_warning(id, trouble).error(format!("broker {id}: {}", trouble.message))
+}
+
+fn as_warning(id: u32, Trouble { kind, message }: &Trouble) -> HealthFinding {
     let (name, state, action) = match kind {
         TroubleKind::DamagedData => (
             FindingKind::DamagedData,
