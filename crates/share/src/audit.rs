@@ -1,7 +1,8 @@
 //! Finds the open records that a trim, retention or compaction has deleted (W12).
 //!
 //! A hand-out notices a missing record, and a scan notices a new log start. Delayed and dead
-//! records get no hand-out, and an idle or full partition gets no scan. So the coordinator asks.
+//! records get no hand-out, nor does a queue without workers. An idle or full partition gets no
+//! scan. So the coordinator asks.
 
 use std::time::Duration;
 
@@ -31,13 +32,17 @@ impl Audit {
     /// Returns the time of the next audit, if the list needs one.
     pub(crate) fn due(self, list: &List, is_full: bool) -> Option<Duration> {
         let counts = list.index().counts;
+        if counts.delayed + counts.dead == 0 {
+            let is_unattended = counts.available > 0 && counts.acquired == 0 && self.running.is_none();
+            return is_unattended.then(|| self.ended.unwrap_or_default() + INTERVAL);
+        }
         let interval = if is_full || has_blocked_key(list) {
             URGENT_INTERVAL
         } else {
             INTERVAL
         };
         let due = self.ended.map_or(Duration::ZERO, |ended| ended + interval);
-        (self.running.is_none() && counts.delayed + counts.dead > 0).then_some(due)
+        self.running.is_none().then_some(due)
     }
 
     /// Returns the next offsets to ask a compacted topic for, and the offset after them. While keys

@@ -165,6 +165,9 @@ pub fn check_unhindered(hindrance: Option<&Hindrance>) -> Result<(), Refusal> {
     }
 }
 
+/// An original that has less time left than this, and than a tenth of its retention, stays dead.
+const MAX_MARGIN_MS: i64 = 3_600_000;
+
 /// A dead letter that goes back to its own queue, whose topic still has the original.
 #[derive(Debug, Clone, Copy)]
 pub struct ReturningLetter {
@@ -173,6 +176,14 @@ pub struct ReturningLetter {
     /// The original's age, and the retention of its topic.
     pub age_ms: i64,
     pub retention_ms: Option<i64>,
+}
+
+impl ReturningLetter {
+    /// True if retention would delete the original before a worker has had a fair chance at it.
+    pub fn is_about_to_go(&self, queue: &QueueSettings) -> bool {
+        let is_late = |ms: i64| self.age_ms > ms - (ms / 10).min(MAX_MARGIN_MS);
+        !queue.holds_retention && self.has_content && self.retention_ms.is_some_and(is_late)
+    }
 }
 
 /// Returns for each letter whether a copy is better than opening its original again.

@@ -178,6 +178,16 @@ impl Queue {
 
     /// Returns the consumers that can take more records, each with their number (W15).
     pub(crate) fn rooms(&self) -> impl Iterator<Item = (Credit, u64)> {
+        self.rooms_of(true)
+    }
+
+    /// Like [`Self::rooms`], without those that have stopped reading. Records must not wait for
+    /// such a consumer, since it may never go on.
+    pub(crate) fn active_rooms(&self) -> impl Iterator<Item = (Credit, u64)> {
+        self.rooms_of(false)
+    }
+
+    fn rooms_of(&self, counts_paused: bool) -> impl Iterator<Item = (Credit, u64)> {
         let max_locks = self.image.as_ref().map_or(0, |image| image.settings.max_locks);
         let most = u64::from(max_locks) * self.partitions.len() as u64;
         let known = self.consumers.known.iter();
@@ -186,14 +196,14 @@ impl Queue {
             // AMQP's consumer may pause its reading during a job. Its broker then renews its locks.
             let is_present = self.consumers.is_in_term(one)
                 || self.waiters.get(session).is_some()
-                || (one.credit.is_amqp && held > 0);
+                || (counts_paused && one.credit.is_amqp && held > 0);
             let room = one.window.min(most).saturating_sub(held);
             (is_present && room > 0).then_some((one.credit, room))
         })
     }
 
     pub(crate) fn amqp_room(&self) -> u64 {
-        self.rooms()
+        self.active_rooms()
             .filter(|(credit, _)| credit.is_amqp)
             .map(|(_, room)| room)
             .sum()

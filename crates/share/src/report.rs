@@ -21,6 +21,10 @@ pub struct QueueReport {
     pub workers: Vec<WorkerReport>,
     /// The number of records that consumers have room for.
     pub room: u64,
+    /// True if a known record's time to live ends within half a minute.
+    pub expires_soon: bool,
+    /// True while `room` may lack that of consumers which are on their way.
+    pub awaits_consumers: bool,
     pub totals: Totals,
     /// The last seconds. `None` from an older coordinator.
     pub recent: Option<Period>,
@@ -246,7 +250,8 @@ impl fmt::Display for Hindrance {
             Self::TopicLost => write!(
                 f,
                 "one of the queue's topics was deleted permanently; delete the queue and create it again, \
-                 even if the topic has been re-created"
+                 even if the topic has been re-created. Without --from beginning, it then skips the records that wait \
+                 in its other topics"
             ),
             Self::SilentLeader(partition) => write!(f, "the leader of {partition} did not answer; {advice}"),
             Self::OpenTransaction => write!(

@@ -49,21 +49,31 @@ impl<'a> Builder<'a> {
         }
     }
 
-    /// Among many dead entries, records that no worker saw join the run before them, which then has
+    /// Among many dead entries, records that no worker saw join the runs beside them, which then have
     /// their time of death. Otherwise a backlog that expires would fill the list.
     fn set_dead(&mut self, id: TopicIdPartition, mut span: Span, mut state: State) {
         let list = &self.context.queue.partitions[&id].list;
         if state.deliveries == 0 && list.index().dead.len() >= DISTINCT_DEATHS {
             state.expires_at_ms = None;
+            let is_alike = |other: &State| {
+                *other
+                    == State {
+                        visible: other.visible,
+                        expires_at_ms: other.expires_at_ms,
+                        ..state.clone()
+                    }
+            };
             if let Some((last, before)) = list.entries().range(..span.first).next_back()
                 && last.next() == span.first
-                && before.state
-                    == (State {
-                        visible: before.state.visible,
-                        ..state.clone()
-                    })
+                && is_alike(&before.state)
             {
                 span.first = before.first;
+            }
+            if let Some((last, after)) = list.entries().range(span.last.next()..).next()
+                && after.first == span.last.next()
+                && is_alike(&after.state)
+            {
+                span.last = *last;
             }
         }
         self.list(id).set(span, Some(state));
@@ -209,8 +219,20 @@ impl<'a> Builder<'a> {
     }
 
     fn revive(&mut self, id: TopicIdPartition, span: Span, labels: Labels) {
+        // A queue that passes its expired records on may have no consumer at all.
+        let timer = self
+            .settings()
+            .filter(|settings| settings.dead_letter_exchange.is_some());
+        let lifetime = timer.and_then(|settings| settings.time_to_live);
         let state = State {
             labels,
+            expires_at_ms: lifetime.map(|time| {
+                self.context
+                    .at
+                    .now
+                    .wall_ms
+                    .saturating_add(time.as_millis() as i64)
+            }),
             ..State::default()
         };
         self.list(id).set(span, Some(state));

@@ -13,6 +13,8 @@ use crate::peek::{Peek, PeekPage};
 use crate::refusals;
 use crate::report::{PartitionReport, Phase, QueueReport, RecordReport, WorkerReport};
 
+const SOON_MS: i64 = 30_000;
+
 /// Maximum number of workers' names in a report.
 const MAX_WORKERS: usize = 100;
 /// Maximum number of entries that one peek looks at.
@@ -66,6 +68,11 @@ pub(super) fn queue(context: &Context<'_>, settings: &QueueSettings) -> QueueRep
         worker_count: sessions.len() as u32,
         workers: workers.into_values().take(MAX_WORKERS).collect(),
         room: queue.room(),
+        awaits_consumers: queue.consumers.are_missing(),
+        expires_soon: queue.partitions.values().any(|own| {
+            let first = own.list.index().expiries.first();
+            first.is_some_and(|(at_ms, _)| *at_ms < context.at.now.wall_ms + SOON_MS)
+        }),
         totals: queue.totals,
         recent: Some(queue.meter.recent(context.at.now)),
         metadata_index: context.at.metadata_index,

@@ -36,7 +36,7 @@ impl<'a> Division<'a> {
         for (credit, room) in queue
             .consumers
             .are_ranked()
-            .then(|| queue.rooms())
+            .then(|| queue.active_rooms())
             .into_iter()
             .flatten()
         {

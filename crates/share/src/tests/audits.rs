@@ -95,6 +95,14 @@ fn list_that_is_full_of_compacted_records_takes_new_ones() {
         assert!(find_nothing(&mut rig, 0..301).len() <= 200);
     }
     assert_eq!(rig.counts(), [1, 0, 0, 0]);
-    rig.pass(Duration::from_hours(1));
-    assert_eq!(rig.audit, None, "a plain backlog needs no audit");
+}
+
+#[test]
+fn backlog_without_workers_notices_a_trim_within_a_minute() {
+    let mut rig = Rig::new(QueueSettings::default(), 200);
+    rig.pass(Duration::from_mins(1));
+    find_nothing(&mut rig, 150..150);
+    assert_eq!((rig.counts()[0], rig.report().totals.drops.deleted()), (50, 150));
+    rig.pass(Duration::from_secs(59));
+    assert_eq!(rig.audit, None);
 }

@@ -91,6 +91,29 @@ fn lower_priority_gets_only_what_the_higher_has_no_room_for() {
 }
 
 #[test]
+fn consumer_that_stopped_reading_keeps_nothing_from_a_lower_priority() {
+    let mut rig = Rig::new(QueueSettings::default(), 0);
+    rig.consume(1, 100, 5);
+    rig.publish(1);
+    let standby = rig.consume(2, 100, 0);
+    rig.publish(9);
+    assert_eq!(count(&mut rig, standby), 0);
+    rig.pass(CREDIT_TERM + SHARE_TERM);
+    assert_eq!(count(&mut rig, standby), 9);
+}
+
+#[test]
+fn report_tells_a_successor_that_a_record_expires_soon() {
+    let mut rig = Rig::new(QueueSettings::default(), 0);
+    rig.headers
+        .insert(0, (EXPIRES_AT_HEADER, (rig.now.wall_ms + 50_000).to_string()));
+    rig.publish(1);
+    assert!(!rig.report().expires_soon);
+    rig.pass(Duration::from_secs(25));
+    assert!(rig.report().expires_soon);
+}
+
+#[test]
 fn length_spares_the_first_records_until_the_credit_ends() {
     for cancels in [false, true] {
         let mut rig = between_requests(short());
@@ -134,9 +157,7 @@ fn only_records_beyond_the_room_expire_on_arrival() {
     assert!(rig.ack(&held, 1, RELEASE));
     assert_eq!(rig.phase(1), Phase::Dead(DeadCause::Expired));
     rig.pass(2 * CREDIT_TERM);
-    assert_eq!(rig.counts(), [8, 1, 0, 4]);
-    rig.pass(QueueSettings::default().lock);
-    assert_eq!(rig.counts(), [0, 0, 0, 13]);
+    assert_eq!(rig.counts(), [0, 1, 0, 12], "the consumer has stopped reading");
 }
 
 #[test]

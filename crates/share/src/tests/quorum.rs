@@ -5,12 +5,12 @@ use std::time::Duration;
 use tidelog_cluster::queue::QueueSettings;
 use tidelog_cluster::queue::configs::{
     DEAD_LETTER_EXCHANGE, DEAD_LETTER_STRATEGY, DELIVERY_LIMIT, DROP_DEAD, KEEP_AT_LIMIT, MAX_LENGTH,
-    QUEUE_TYPE,
+    QUEUE_TYPE, TIME_TO_LIVE_MS,
 };
 
 use super::rig::Rig;
 use super::{REJECT, RELEASE};
-use crate::command::{CopyResult, Outcome};
+use crate::command::{CopyResult, DeadAction, Outcome, Request};
 use crate::labels::PRIORITY_HEADER;
 use crate::record::DeadCause;
 use crate::report::Phase;
@@ -130,4 +130,15 @@ fn deferred_letter_stays_and_is_tried_ever_less_often() {
         (0..seconds).filter(second).count()
     });
     assert_eq!((attempts[0], attempts[2], rig.counts()), (10, 10, [0, 0, 0, 1]));
+}
+
+#[test]
+fn redriven_letter_of_a_delay_queue_expires_again() {
+    let mut rig = quorum(&[(DEAD_LETTER_EXCHANGE, "work"), (TIME_TO_LIVE_MS, "1000")], 1);
+    rig.pass(Duration::from_secs(2));
+    assert!(rig.copy(CopyResult::Deferred));
+    rig.call(Request::Dead(DeadAction::Redrive, None));
+    assert_eq!(rig.counts(), [1, 0, 0, 0]);
+    rig.pass(Duration::from_secs(2));
+    assert_eq!(rig.phase(0), Phase::Dead(DeadCause::Expired));
 }

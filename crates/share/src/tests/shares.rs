@@ -138,6 +138,22 @@ fn backlog_with_a_ttl_stays_small_while_each_record_expires_in_time() {
 }
 
 #[test]
+fn records_that_expire_out_of_order_become_one_dead_run() {
+    let mut rig = Rig::new(QueueSettings::default(), 0);
+    for offset in 0..500 {
+        let at_ms = rig.now.wall_ms + 60_000 - 30_000 * (offset % 2);
+        rig.headers
+            .insert(offset as u64, (EXPIRES_AT_HEADER, at_ms.to_string()));
+    }
+    rig.publish(500);
+    rig.pass(Duration::from_secs(40));
+    assert_eq!(rig.counts(), [250, 0, 0, 250]);
+    rig.pass(Duration::from_secs(40));
+    assert_eq!(rig.counts(), [0, 0, 0, 500]);
+    assert!(entries(&rig) < 10, "{} entries", entries(&rig));
+}
+
+#[test]
 fn queue_at_its_share_looks_less_far_and_delivers_all() {
     let limits = Limits {
         coordinator_entries: 100,

@@ -231,6 +231,8 @@ fn replies() -> Vec<Reply> {
         metadata_index: MetadataIndex(9),
         worker_count: 6,
         room: 3,
+        expires_soon: true,
+        awaits_consumers: true,
         workers: vec![WorkerReport {
             name: "billing".into(),
             sessions: 7,
