@@ -13,6 +13,7 @@ use crate::change::Change;
 use crate::configs::TopicConfigs;
 use crate::configs::bucket::{REMOTE_LOG_COPY_DISABLE, REMOTE_LOG_DELETE_ON_DISABLE};
 use crate::image::{ClusterImage, MetadataIndex, TopicImage};
+use crate::level::SIXTH;
 
 /// True if the topic's partitions have archives.
 pub fn is_tiered(image: &ClusterImage, topic: &TopicImage) -> bool {
@@ -87,11 +88,12 @@ fn edited(mut archive: Archive, edit: ArchiveEdit, index: MetadataIndex) -> Opti
         ArchiveEdit::BeginGeneration => archive.next_generation = Some(next_generation(&archive, index)),
         ArchiveEdit::AbandonGeneration => archive.next_generation = None,
         ArchiveEdit::SwapGeneration(new) => return swapped(archive, new),
+        ArchiveEdit::Mend(number, run) => return mended(archive, number, run),
     }
     Some(archive)
 }
 
-/// Begins a new generation for an archive that has lost segments, if its replicas are whole.
+/// Asks the leader of an archive that has lost segments to upload what its disk still has.
 pub(crate) fn upload_again(
     image: &ClusterImage,
     index: MetadataIndex,
@@ -99,7 +101,7 @@ pub(crate) fn upload_again(
 ) -> Option<Change> {
     let old = image
         .archive(partition)
-        .filter(|old| !old.is_evictable && old.live_segment().is_some())?;
+        .filter(|old| (!old.is_evictable || image.feature_level >= SIXTH) && old.live_segment().is_some())?;
     let archive = Some(edited(*old, ArchiveEdit::BeginGeneration, index)?);
     Some(Change::Archive { partition, archive })
 }
@@ -138,6 +140,19 @@ fn swapped(old: Archive, generation: Generation) -> Option<Archive> {
     // Replicas may have evicted everything below the old end.
     let leaves_hole = old.is_evictable && new.end < old.end;
     (old.next_generation == Some(generation.number) && !leaves_hole).then_some(new)
+}
+
+fn mended(old: Archive, number: u64, run: SegmentRun) -> Option<Archive> {
+    let name = run.newest.name;
+    let fits = old.next_generation == Some(number) && name.generation == old.generation;
+    (fits && run.from <= old.end && name.end >= old.end).then_some(Archive {
+        end: name.end,
+        newest: Some(run.newest),
+        last_epoch: Some(run.last_epoch),
+        end_position: run.end_position,
+        next_generation: None,
+        ..old
+    })
 }
 
 /// Returns the changes of a topic's archives that go with its new configs. Refuses configs that

@@ -3,5 +3,5 @@
 pub mod commands;
 pub mod state;
 
-pub use self::commands::{BucketCommand, RoundStep};
+pub use self::commands::{BucketCommand, RefillStep, RoundStep};
 pub use self::state::{BucketImage, Lag, PointName, PointSummary, Sample, Stop, SweepReport};

@@ -13,7 +13,7 @@ use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{BrokerId, QueueId, UserName};
 
 use crate::change::Change;
-use crate::image::{ClusterImage, MetadataIndex};
+use crate::image::{ClusterImage, MetadataIndex, TopicImage};
 use crate::level::SIXTH;
 use crate::own_topic;
 use crate::purge::purged;
@@ -116,6 +116,14 @@ impl Draft {
         self.extend(vec![Change::QueueDeleted(queue.id)]);
         if let Some(topic) = topic {
             self.extend(purged(&self.image, self.image.index, &[topic]));
+        }
+        let is_holding = queue.settings.holds_retention && self.image.feature_level >= SIXTH;
+        let own = queue.extras.own_topic.filter(|_| is_holding);
+        if let Some(topic) = own.and_then(|id| self.image.topic(id).or_else(|| self.image.deleted_topic(id)))
+        {
+            let mut topic = TopicImage::clone(topic);
+            topic.configs = topic.configs.with_former_hold(true);
+            self.extend(vec![topic.to_change()]);
         }
     }
 

@@ -78,6 +78,7 @@ pub struct TopicConfigs {
     /// True if a user set `retention.ms` at feature level 4 or later. Otherwise seven days in `set`
     /// count as the default of new topics.
     is_retention_chosen: bool,
+    was_held: bool,
     produce: ProduceConfigs,
 }
 
@@ -251,6 +252,7 @@ impl TopicConfigs {
         let mut configs = Self {
             set,
             is_retention_chosen: false,
+            was_held: false,
             produce: ProduceConfigs::default(),
         };
         configs.produce = ProduceConfigs {
@@ -268,6 +270,18 @@ impl TopicConfigs {
     pub const fn with_chosen_retention(mut self, is_chosen: bool) -> Self {
         self.is_retention_chosen = is_chosen;
         self
+    }
+
+    #[must_use]
+    pub const fn with_former_hold(mut self, was_held: bool) -> Self {
+        self.was_held = was_held;
+        self
+    }
+
+    /// True if the topic's own queue held its retention and is deleted. Changing a config ends
+    /// this.
+    pub const fn was_held(&self) -> bool {
+        self.was_held
     }
 
     /// True if a user is known to have set `retention.ms`.

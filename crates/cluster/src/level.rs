@@ -18,7 +18,9 @@ use tidelog_types::advice::Explanation;
 use tidelog_types::setting::queue::SETTINGS as QUEUE_SETTINGS;
 use tidelog_types::{BrokerId, ErrorCode, Refusal, TopicName};
 
+use crate::archives::ArchiveEdit;
 use crate::broker::DiskPace;
+use crate::bucket::BucketCommand;
 use crate::command::{AddPartitions, AlterTopicConfigs, Command, CreateTopic};
 use crate::configs::{
     CLEANUP_POLICY, COMPRESSION_TYPE, FILE_CONFIGS, RETENTION_BYTES, RETENTION_MS, SETTINGS, UNLIMITED,
@@ -244,6 +246,17 @@ fn required_level(command: &Command) -> Option<(FeatureLevel, String)> {
             return Some((FOURTH, "removing a broker".to_owned()));
         }
         Command::AlterPartitions(_) => return Some((FIFTH, "changing several ISRs at once".to_owned())),
+        Command::Bucket(
+            BucketCommand::ResumeRetention | BucketCommand::CreateTopic(..) | BucketCommand::Refill(..),
+        ) => return Some((SIXTH, "restoring from the bucket's history".to_owned())),
+        Command::AlterArchives(alter)
+            if alter
+                .entries
+                .iter()
+                .any(|entry| matches!(entry.edit, ArchiveEdit::Mend(..))) =>
+        {
+            return Some((SIXTH, "replacing a lost segment".to_owned()));
+        }
         Command::AlterArchives(_) | Command::Bucket(_) => return Some((FIFTH, "a bucket".to_owned())),
         Command::MarkSick(_) => return Some((FIFTH, "marking a broker as sick".to_owned())),
         Command::ReportLogs(_) => return Some((FIFTH, "comparing recovered logs".to_owned())),

@@ -5,50 +5,70 @@ use std::sync::Arc;
 use tidelog_types::{ErrorCode, Refusal, TopicId};
 
 use crate::archives;
-use crate::bucket::{BucketCommand, BucketImage, PointName, RoundStep, Stop};
+use crate::bucket::{BucketImage, PointName, RoundStep, Stop};
 use crate::change::Change;
 use crate::image::{ClusterImage, MetadataIndex};
+use crate::level::SIXTH;
 
 /// Number of announced points that are remembered, because a failed write may still take effect.
 const MAX_NAMES: usize = 64;
 /// Number of purged topics that are remembered. Each step of a round stores them again.
 const MAX_PURGED_TOPICS: usize = 256;
 
-pub(crate) fn decide(
+/// Takes a step of the newest round.
+pub(crate) fn step(
     image: &ClusterImage,
     index: MetadataIndex,
-    command: &BucketCommand,
+    round: u64,
+    step: &RoundStep,
 ) -> Result<Vec<Change>, Refusal> {
-    let mut bucket = BucketImage::clone(&image.bucket);
-    match command {
-        BucketCommand::Step { round, step } if *round == bucket.round => take_step(image, &mut bucket, step)?,
-        BucketCommand::Step { .. } => return Err(outdated()),
-        BucketCommand::Claim { newest, notices } => {
-            bucket.origin = bucket.base();
-            (bucket.complete, bucket.stop, bucket.error) = (None, None, None);
-            bucket.names = Vec::from_iter(*newest);
-            let renewed = |old: &PointName| notices.iter().rfind(|new| new.cluster == old.cluster);
-            bucket.notices = bucket.notices.iter().filter_map(renewed).copied().collect();
-            bucket.round = bucket
-                .round
-                .max(newest.map_or(0, |name| name.round))
-                .saturating_add(1);
-        }
+    if round != image.bucket.round {
+        return Err(outdated());
     }
-    let is_emptied =
-        image.bucket.stop == Some(Stop::PointMissing) && matches!(command, BucketCommand::Claim { .. });
-    let lost: Vec<_> = if is_emptied {
-        image.archives().map(|(id, _)| id).collect()
-    } else {
-        let missing = bucket.sweep.missing.examples.iter().copied();
-        missing
-            .filter(|id| !image.bucket.sweep.missing.examples.contains(id))
-            .collect()
+    let mut bucket = BucketImage::clone(&image.bucket);
+    take_step(image, &mut bucket, step)?;
+    let known = &image.bucket.sweep.missing.examples;
+    let missing = bucket.sweep.missing.examples.iter();
+    let mut changes: Vec<_> = missing
+        .filter(|id| !known.contains(id))
+        .filter_map(|id| archives::upload_again(image, index, *id))
+        .collect();
+    changes.extend(change(image, bucket));
+    Ok(changes)
+}
+
+/// See [`BucketCommand::Claim`](crate::bucket::BucketCommand::Claim).
+pub(crate) fn claim(
+    image: &ClusterImage,
+    index: MetadataIndex,
+    newest: Option<PointName>,
+    notices: &[PointName],
+) -> Vec<Change> {
+    let mut bucket = BucketImage::clone(&image.bucket);
+    bucket.origin = bucket.base();
+    (bucket.complete, bucket.stop, bucket.error) = (None, None, None);
+    bucket.names = Vec::from_iter(newest);
+    let renewed = |old: &PointName| notices.iter().rfind(|new| new.cluster == old.cluster);
+    bucket.notices = bucket.notices.iter().filter_map(renewed).copied().collect();
+    bucket.round = bucket
+        .round
+        .max(newest.map_or(0, |name| name.round))
+        .saturating_add(1);
+    if image.feature_level >= SIXTH {
+        (bucket.claimed_round, bucket.sweep.scrubbed_round) = (bucket.round, 0);
+    }
+    let is_emptied = image.bucket.stop == Some(Stop::PointMissing);
+    let lost = image.archives().filter(|_| is_emptied);
+    let uploads = lost.filter_map(|(id, _)| archives::upload_again(image, index, id));
+    uploads.chain(change(image, bucket)).collect()
+}
+
+pub(crate) fn resume_retention(image: &ClusterImage) -> Vec<Change> {
+    let bucket = BucketImage {
+        retention_rests: false,
+        ..BucketImage::clone(&image.bucket)
     };
-    let uploads = lost
-        .into_iter()
-        .filter_map(|id| archives::upload_again(image, index, id));
-    Ok(uploads.chain(change(image, bucket)).collect())
+    Vec::from_iter(change(image, bucket))
 }
 
 fn take_step(image: &ClusterImage, bucket: &mut BucketImage, step: &RoundStep) -> Result<(), Refusal> {
@@ -95,12 +115,18 @@ pub(crate) fn after_purge(image: &ClusterImage, topics: &[TopicId]) -> Option<Ch
     let known = topics
         .iter()
         .filter_map(|id| image.topic(*id).or_else(|| image.deleted_topic(*id)));
-    let erased = known.filter(|topic| topic.configs.erases_on_delete());
     let mut bucket = BucketImage::clone(&image.bucket);
-    bucket.purged_partitions += erased.map(|topic| topic.partitions.len() as u64).sum::<u64>();
-    let purged = &mut bucket.purged_topics;
-    purged.extend(topics);
-    purged.drain(..purged.len().saturating_sub(MAX_PURGED_TOPICS));
+    for topic in known {
+        if topic.configs.erases_on_delete() {
+            bucket.purged_partitions += topic.partitions.len() as u64;
+        } else if image.feature_level >= SIXTH {
+            bucket.spared_topics.push(topic.id);
+        }
+    }
+    bucket.purged_topics.extend(topics);
+    for purged in [&mut bucket.purged_topics, &mut bucket.spared_topics] {
+        purged.drain(..purged.len().saturating_sub(MAX_PURGED_TOPICS));
+    }
     change(image, bucket)
 }
 

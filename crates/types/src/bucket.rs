@@ -13,6 +13,8 @@ pub struct BucketReport {
     pub point_ms: Option<i64>,
     /// Age of that point by the broker's clock.
     pub point_age: Option<Duration>,
+    /// Time of the oldest restore point that is kept, in milliseconds since 1970.
+    pub oldest_point_ms: Option<i64>,
     /// Size of the whole cluster's records in the bucket.
     pub stored_bytes: u64,
     /// Size of the records that this broker leads and that are in no segment yet.
@@ -21,6 +23,32 @@ pub struct BucketReport {
     pub cache_bytes: u64,
     /// Everything that needs attention.
     pub problems: Vec<BucketProblem>,
+}
+
+/// A restore point in the bucket's history.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RestorePoint {
+    /// It has all that was acknowledged before this time, in milliseconds since 1970.
+    pub time_ms: i64,
+    /// The id of the cluster that wrote it.
+    pub cluster_id: String,
+    /// False if it lacks the newest records of some partitions.
+    pub is_whole: bool,
+    /// Number of topics whose records an erasure has taken out of it since.
+    pub erased_topics: u32,
+}
+
+impl RestorePoint {
+    /// Describes a point.
+    pub const fn new(time_ms: i64, cluster_id: String, is_whole: bool, erased_topics: u32) -> Self {
+        Self {
+            time_ms,
+            cluster_id,
+            is_whole,
+            erased_topics,
+        }
+    }
 }
 
 /// The places of a tiered partition's records. A record can be in both.

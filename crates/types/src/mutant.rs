@@ -349,6 +349,18 @@ pub enum Mutant {
     TrustAbortsEnd,
     /// Q10: a segment takes records whose message ids still count.
     UploadWithinIdWindow,
+    /// B6: the sweep deletes segments that only earlier points need.
+    SweepKeptSegments,
+    /// B6: the sweep deletes packs that only earlier points need.
+    SweepKeptPacks,
+    /// B6: an edition of a pack has the pieces of only one point.
+    ScrubByOnePoint,
+    /// B5: the packs of earlier points keep erased records.
+    KeepErasedHistory,
+    /// R33: a retention check goes on after an eviction.
+    ExpireAcrossEviction,
+    /// P25: a scan for producers goes on after an eviction.
+    ScanAcrossEviction,
 }
 
 /// True if this mutant is enabled for the current thread.
@@ -395,7 +407,7 @@ mod switched {
 
     impl Mutant {
         /// All defined mutants.
-        pub const ALL: [Self; 161] = [
+        pub const ALL: [Self; 167] = [
             Self::AcknowledgeBeforeSync,
             Self::CountUnsyncedLeader,
             Self::ResumeOldEpoch,
@@ -557,6 +569,12 @@ mod switched {
             Self::SkipLocalStartCheck,
             Self::TrustAbortsEnd,
             Self::UploadWithinIdWindow,
+            Self::SweepKeptSegments,
+            Self::SweepKeptPacks,
+            Self::ScrubByOnePoint,
+            Self::KeepErasedHistory,
+            Self::ExpireAcrossEviction,
+            Self::ScanAcrossEviction,
         ];
 
         /// Returns the mutant's command-line name. Every name has the prefix `mutant:`, so
@@ -724,6 +742,12 @@ mod switched {
                 Self::SkipLocalStartCheck => "mutant:skip-local-start-check",
                 Self::TrustAbortsEnd => "mutant:trust-aborts-end",
                 Self::UploadWithinIdWindow => "mutant:upload-within-id-window",
+                Self::SweepKeptSegments => "mutant:sweep-kept-segments",
+                Self::SweepKeptPacks => "mutant:sweep-kept-packs",
+                Self::ScrubByOnePoint => "mutant:scrub-by-one-point",
+                Self::KeepErasedHistory => "mutant:keep-erased-history",
+                Self::ExpireAcrossEviction => "mutant:expire-across-eviction",
+                Self::ScanAcrossEviction => "mutant:scan-across-eviction",
             }
         }
 

@@ -36,6 +36,8 @@ pub enum ArchiveEdit {
     BeginGeneration,
     AbandonGeneration,
     SwapGeneration(Generation),
+    /// Replaces the segments from a lost one on, in place of the next generation with this number.
+    Mend(u64, SegmentRun),
 }
 
 /// Adjacent segments that are in the bucket.

@@ -1,8 +1,11 @@
 //! The metadata commands of restore points.
 
-use tidelog_types::BrokerId;
+use tidelog_types::archive::Archive;
+use tidelog_types::{BrokerId, LeaderEpoch, TopicIdPartition};
 
 use super::state::{PointName, PointSummary, Stop, SweepReport};
+use crate::command::CreateTopic;
+use crate::ids::BrokerIncarnation;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum BucketCommand {
@@ -16,6 +19,21 @@ pub enum BucketCommand {
         /// folders of earlier clusters are kept.
         notices: Vec<PointName>,
     },
+    /// Ends the rest of retention that follows a restore.
+    ResumeRetention,
+    /// Creates a topic without leaders, to be refilled. Its partitions begin at this epoch.
+    CreateTopic(CreateTopic, LeaderEpoch),
+    /// A step of a refill. It is refused unless the partition has no leader in this epoch.
+    Refill(TopicIdPartition, LeaderEpoch, RefillStep),
+}
+
+/// A replica that is filled from a restore point takes these steps, before and after that.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RefillStep {
+    /// Names the segments that the replica will lack. A partition that has its own keeps those.
+    Archive(Archive),
+    /// Makes the replica the leader, and the only one in sync.
+    Lead(BrokerIncarnation),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -42,6 +60,6 @@ pub enum RoundStep {
 impl BucketCommand {
     /// True if any broker may propose it. The others are the metadata leader's.
     pub const fn is_for_clients(&self) -> bool {
-        matches!(self, Self::Claim { .. })
+        !matches!(self, Self::Step { .. })
     }
 }

@@ -36,6 +36,12 @@ pub struct BucketImage {
     /// The most recently purged topics, oldest first. No point knows a topic that was made and
     /// purged between two of them, so its folder would count as unknown after a claim.
     pub purged_topics: Vec<TopicId>,
+    /// Those of them that asked for no erasure. Earlier points keep their records.
+    pub spared_topics: Vec<TopicId>,
+    /// The round of the last claim.
+    pub claimed_round: u64,
+    /// True from a restore until an operator lets retention delete again.
+    pub retention_rests: bool,
     pub sweep: SweepReport,
 }
 
@@ -56,6 +62,10 @@ pub struct PointSummary {
     /// Size of the packs that it names.
     pub pack_bytes: u64,
     pub behind: Sample<(TopicIdPartition, Lag)>,
+    /// Start of the cut of the oldest point that is kept.
+    pub oldest_ms: Option<i64>,
+    /// Another cluster that had points in the bucket when this one began.
+    pub neighbour: Option<ClusterId>,
 }
 
 /// The reason why a partition's row is not that of its point's cut.
@@ -101,6 +111,10 @@ pub struct SweepReport {
     pub erased_partitions: u64,
     /// Records that compaction erased before this index have left the bucket.
     pub erased_before: MetadataIndex,
+    /// The packs of earlier points have no records that were erased up to this round.
+    pub scrubbed_round: u64,
+    /// The [`BucketImage::claimed_round`] since which all segments were listed.
+    pub audited_claim: u64,
     /// The partitions with a missing or damaged segment.
     pub missing: Sample<TopicIdPartition>,
     /// The folders of topics that this cluster never knew. They are kept.
@@ -126,6 +140,11 @@ impl BucketImage {
     /// of the bucket.
     pub const fn may_write(&self) -> bool {
         self.has_begun && self.stop.is_none() && self.complete.is_some()
+    }
+
+    /// True if another cluster may have deleted segments, and nobody has looked yet.
+    pub const fn awaits_audit(&self) -> bool {
+        self.sweep.audited_claim < self.claimed_round
     }
 
     /// Checks the newest name in this cluster's folder (R38).
@@ -161,6 +180,7 @@ impl BucketImage {
             is_trial: self.is_trial,
             purged_partitions: self.unerased_partitions(),
             purged_topics: self.purged_topics.clone(),
+            spared_topics: self.spared_topics.clone(),
             ..Self::default()
         }
     }

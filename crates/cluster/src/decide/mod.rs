@@ -7,6 +7,7 @@ mod ending;
 mod moves;
 mod partitions;
 mod queues;
+mod refill;
 mod retirement;
 mod routing;
 mod security;
@@ -26,6 +27,7 @@ use tidelog_types::{
 };
 
 use crate::broker::BrokerImage;
+use crate::bucket::BucketCommand;
 use crate::change::Change;
 use crate::command::{Command, InitCluster};
 use crate::election::Election;
@@ -92,8 +94,8 @@ fn decide_command(image: &ClusterImage, index: MetadataIndex, command: &Command)
         Command::AlterTopicConfigs(alter) => topics::alter_configs(image, index, alter),
         Command::AlterArchives(alter) => archives::decide(image, index, alter)
             .map(|(changes, outcome)| (changes, CommandOutput::ArchivesAltered(outcome))),
-        Command::Bucket(step) => {
-            rounds::decide(image, index, step).map(|changes| (changes, CommandOutput::BucketChanged))
+        Command::Bucket(command) => {
+            alter_bucket(image, index, command).map(|changes| (changes, CommandOutput::BucketChanged))
         }
         Command::AlterSecurity(alter) => security::alter(image, alter),
         Command::CreateQueue(create) => queues::create(image, index, create),
@@ -125,6 +127,20 @@ fn decide_command(image: &ClusterImage, index: MetadataIndex, command: &Command)
         Command::ElectPreferredLeaders => Ok(partitions::elect_preferred(image, |_| true)),
         Command::ElectLeadersOf(named) => Ok(partitions::elect_preferred(image, |id| named.contains(id))),
         Command::AllocateProducerIds(incarnation) => allocate_producer_ids(image, *incarnation),
+    }
+}
+
+fn alter_bucket(
+    image: &ClusterImage,
+    index: MetadataIndex,
+    command: &BucketCommand,
+) -> Result<Vec<Change>, Refusal> {
+    match command {
+        BucketCommand::Step { round, step } => rounds::step(image, index, *round, step),
+        BucketCommand::Claim { newest, notices } => Ok(rounds::claim(image, index, *newest, notices)),
+        BucketCommand::ResumeRetention => Ok(rounds::resume_retention(image)),
+        BucketCommand::CreateTopic(create, epoch) => refill::create(image, create, *epoch),
+        BucketCommand::Refill(partition, epoch, step) => refill::step(image, *partition, *epoch, *step),
     }
 }
 

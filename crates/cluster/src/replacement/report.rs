@@ -52,7 +52,11 @@ impl Obstacle {
                 "the suitable brokers are sick, slow, damaged or still deleting former replicas",
                 "add a broker",
             ),
-            Self::Leader => ("there is no leader to copy from", "delete the offline topics"),
+            Self::Leader => (
+                "there is no leader to copy from",
+                "bring back a broker of the offline partitions, or run `tidelog bucket refill`. Otherwise delete their \
+ topics, which loses all their records",
+            ),
             Self::Silence => (
                 "other brokers did not report their disk usage",
                 "check their logs",

@@ -173,8 +173,18 @@ impl QueueDeclaration {
         configs
     }
 
+    /// Returns the strategy for the time in which the queue has a dead-letter exchange.
+    pub fn dead_letter_strategy(&self) -> Option<&str> {
+        let strategy = self
+            .arguments
+            .get("x-dead-letter-strategy")
+            .and_then(Value::as_str);
+        // As in RabbitMQ: with drop-head, no length would limit the letters that wait.
+        strategy.filter(|_| self.options.overflow == Overflow::RejectPublish)
+    }
+
     fn uncompared_configs(&self) -> impl Iterator<Item = (&'static str, String)> {
-        let [kind, strategy, timeout] = UNCOMPARED.map(|name| self.arguments.get(name));
+        let [kind, _, timeout] = UNCOMPARED.map(|name| self.arguments.get(name));
         let mut all = Vec::new();
         if kind.and_then(Value::as_str) == Some("quorum") {
             // No user has chosen the default limit, so it must not drop a message.
@@ -183,9 +193,7 @@ impl QueueDeclaration {
             all.push((config::KEEP_AT_LIMIT, has_default.to_string()));
             all.extend(has_default.then(|| (config::DELIVERY_LIMIT, QUORUM_DELIVERIES.to_string())));
         }
-        // As in RabbitMQ: with drop-head, no length would limit the letters that wait.
-        if let Some(strategy) = strategy.and_then(Value::as_str)
-            && self.options.overflow == Overflow::RejectPublish
+        if let Some(strategy) = self.dead_letter_strategy()
             && self.options.dead_letter_exchange.is_some()
         {
             all.push((config::DEAD_LETTER_STRATEGY, strategy.to_owned()));

@@ -98,6 +98,11 @@ fn encode_entry(entry: &ArchiveEntry) -> command::Entry {
             segments: new.segments.map(encode_run),
             clean_end: new.clean_end.0,
         }),
+        ArchiveEdit::Mend(number, run) => Edit::Mend(command::Generation {
+            number,
+            segments: Some(encode_run(run)),
+            clean_end: 0,
+        }),
     };
     command::Entry {
         topic_id: entry.partition.topic_id.as_bytes().to_vec().into(),
@@ -122,6 +127,10 @@ fn decode_entry(entry: command::Entry) -> Result<ArchiveEntry, DecodeError> {
             segments: new.segments.map(decode_run).transpose()?,
             clean_end: Offset(new.clean_end),
         }),
+        Edit::Mend(new) => {
+            let run = new.segments.ok_or(DecodeError::Field("archive's segments"))?;
+            ArchiveEdit::Mend(new.number, decode_run(run)?)
+        }
     };
     Ok(ArchiveEntry {
         partition: partition_from(&entry.topic_id, entry.partition)?,

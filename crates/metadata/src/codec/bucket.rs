@@ -1,15 +1,18 @@
 //! Encoding of the state and the commands of restore points.
 
-use tidelog_cluster::MetadataIndex;
+use prost::Message as _;
 use tidelog_cluster::bucket::{
-    BucketCommand, BucketImage, Lag, PointName, PointSummary, RoundStep, Sample, Stop, SweepReport,
+    BucketCommand, BucketImage, Lag, PointName, PointSummary, RefillStep, RoundStep, Sample, Stop,
+    SweepReport,
 };
+use tidelog_cluster::{BrokerIncarnation, MetadataIndex};
 use tidelog_proto::storage::v1 as pb;
 use tidelog_proto::storage::v1::bucket_command::{self as steps, Step};
-use tidelog_types::{PartitionIndex, TopicIdPartition};
+use tidelog_types::archive::Archive;
+use tidelog_types::{BrokerEpoch, LeaderEpoch, PartitionIndex, TopicIdPartition};
 
 use super::queue::{topics_from, topics_to};
-use super::{DecodeError, broker_ids, broker_numbers, uuid};
+use super::{DecodeError, archives, broker_id, broker_ids, broker_numbers, topic, uuid};
 
 pub(super) fn encode_command(command: &BucketCommand) -> pb::BucketCommand {
     let (round, step) = match command {
@@ -21,11 +24,51 @@ pub(super) fn encode_command(command: &BucketCommand) -> pb::BucketCommand {
             };
             (0, Step::Claim(claim))
         }
+        BucketCommand::ResumeRetention => (0, Step::ResumeRetention(true)),
+        BucketCommand::CreateTopic(create, epoch) => {
+            let create = steps::CreateTopic {
+                command: topic::create_to(create).encode_to_vec().into(),
+                leader_epoch: epoch.0,
+            };
+            (0, Step::CreateTopic(create))
+        }
+        &BucketCommand::Refill(partition, epoch, step) => {
+            (0, Step::Refill(refill_to(partition, epoch, step)))
+        }
     };
     pb::BucketCommand {
         round,
         step: Some(step),
     }
+}
+
+fn refill_to(partition: TopicIdPartition, epoch: LeaderEpoch, step: RefillStep) -> steps::Refill {
+    let (archive, leader) = match step {
+        RefillStep::Archive(archive) => (archive, None),
+        RefillStep::Lead(leader) => (Archive::default(), Some(leader)),
+    };
+    steps::Refill {
+        archive: Some(archives::encode_record(partition, &archive)),
+        leader_epoch: epoch.0,
+        leader: leader.map(|leader| leader.broker.get()),
+        leader_broker_epoch: leader.map_or(0, |leader| leader.epoch.0),
+    }
+}
+
+fn refill_from(refill: steps::Refill) -> Result<BucketCommand, DecodeError> {
+    let (partition, archive) = archives::decode_record(&refill.archive.unwrap_or_default())?;
+    let step = match refill.leader {
+        Some(leader) => RefillStep::Lead(BrokerIncarnation {
+            broker: broker_id(leader)?,
+            epoch: BrokerEpoch(refill.leader_broker_epoch),
+        }),
+        None => RefillStep::Archive(archive),
+    };
+    Ok(BucketCommand::Refill(
+        partition,
+        LeaderEpoch(refill.leader_epoch),
+        step,
+    ))
 }
 
 fn step_to(step: &RoundStep) -> Step {
@@ -57,6 +100,15 @@ pub(super) fn decode_command(command: pb::BucketCommand) -> Result<BucketCommand
                 notices: names_from(&claim.notices)?,
             });
         }
+        Step::ResumeRetention(_) => return Ok(BucketCommand::ResumeRetention),
+        Step::CreateTopic(create) => {
+            let topic = topic::create_from(pb::CreateTopicCommand::decode(&create.command[..])?)?;
+            return Ok(BucketCommand::CreateTopic(
+                topic,
+                LeaderEpoch(create.leader_epoch),
+            ));
+        }
+        Step::Refill(refill) => return refill_from(refill),
         Step::Next(_) => RoundStep::Next,
         Step::Barrier(_) => RoundStep::Barrier,
         Step::Name(step) => RoundStep::Name {
@@ -89,6 +141,9 @@ pub(super) fn encode_record(bucket: &BucketImage) -> pb::BucketRecord {
         error: bucket.error.clone(),
         purged_partitions: bucket.purged_partitions,
         purged_topics: topics_to(&bucket.purged_topics),
+        spared_topics: topics_to(&bucket.spared_topics),
+        claimed_round: bucket.claimed_round,
+        retention_rests: bucket.retention_rests,
         sweep: Some(sweep_to(&bucket.sweep)),
     }
 }
@@ -107,6 +162,9 @@ pub(super) fn decode_record(record: pb::BucketRecord) -> Result<BucketImage, Dec
         error: record.error,
         purged_partitions: record.purged_partitions,
         purged_topics: topics_from(&record.purged_topics)?,
+        spared_topics: topics_from(&record.spared_topics)?,
+        claimed_round: record.claimed_round,
+        retention_rests: record.retention_rests,
         sweep: sweep_from(&record.sweep.unwrap_or_default())?,
     })
 }
@@ -148,6 +206,8 @@ fn summary_to(point: &PointSummary) -> pb::PointSummary {
         pack_bytes: point.pack_bytes,
         behind_count: point.behind.count,
         behind: behind.map(|(id, lag)| example_to(*id, *lag as u32)).collect(),
+        oldest_ms: point.oldest_ms,
+        neighbour_id: point.neighbour.map(|id| id.as_bytes().to_vec().into()),
     }
 }
 
@@ -156,7 +216,13 @@ fn summary_from(point: pb::PointSummary) -> Result<PointSummary, DecodeError> {
         let lag = Lag::from_number(example.lag).ok_or(DecodeError::Field("state of a row"))?;
         Ok((example_from(example)?, lag))
     });
+    let neighbour = point
+        .neighbour_id
+        .as_ref()
+        .map(|id| uuid!(ClusterId, id[..], "cluster id"));
     Ok(PointSummary {
+        oldest_ms: point.oldest_ms,
+        neighbour: neighbour.transpose()?,
         name: point_name_from(&point.name.unwrap_or_default())?,
         cut_ms: point.cut_ms,
         pack_bytes: point.pack_bytes,
@@ -173,6 +239,8 @@ fn sweep_to(sweep: &SweepReport) -> pb::SweepReport {
         error: sweep.error.clone(),
         erased_partitions: sweep.erased_partitions,
         erased_before: sweep.erased_before.0,
+        scrubbed_round: sweep.scrubbed_round,
+        audited_claim: sweep.audited_claim,
         missing_count: sweep.missing.count,
         missing: sweep
             .missing
@@ -194,6 +262,8 @@ fn sweep_from(sweep: &pb::SweepReport) -> Result<SweepReport, DecodeError> {
         error: sweep.error.clone(),
         erased_partitions: sweep.erased_partitions,
         erased_before: MetadataIndex(sweep.erased_before),
+        scrubbed_round: sweep.scrubbed_round,
+        audited_claim: sweep.audited_claim,
         missing: Sample {
             count: sweep.missing_count,
             examples: sweep.missing.iter().map(example_from).collect::<Result<_, _>>()?,

@@ -53,6 +53,7 @@ pub(crate) fn to_message(change: &Change) -> pb::ClusterRecord {
             name: name.as_str().to_owned(),
             configs: configs.overrides().clone(),
             retention_chosen: configs.is_retention_chosen(),
+            was_held: configs.was_held(),
             creator: creator.as_ref().map(ToString::to_string),
             deletion: deletion.map(|deletion| pb::TopicDeletion {
                 deleted_ms: deletion.deleted_ms,
@@ -177,7 +178,9 @@ pub(crate) fn from_message(message: pb::ClusterRecord) -> Result<StoredRecord, D
             Record::Topic(topic) => Change::Topic {
                 topic_id: uuid!(TopicId, topic.topic_id, "topic id")?,
                 name: topic.name.parse().map_err(|_| DecodeError::Field("topic name"))?,
-                configs: TopicConfigs::trusted(topic.configs).with_chosen_retention(topic.retention_chosen),
+                configs: TopicConfigs::trusted(topic.configs)
+                    .with_chosen_retention(topic.retention_chosen)
+                    .with_former_hold(topic.was_held),
                 deletion: topic.deletion.map(|deletion| Deletion {
                     deleted_ms: deletion.deleted_ms,
                     purge_ms: deletion.purge_ms,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tidelog_cluster::Change;
 use tidelog_cluster::archives::{AlterArchives, ArchiveEdit, ArchiveEntry, Generation, SegmentRun};
-use tidelog_cluster::bucket::commands::{BucketCommand, RoundStep};
+use tidelog_cluster::bucket::commands::{BucketCommand, RefillStep, RoundStep};
 use tidelog_cluster::bucket::state::{BucketImage, Lag, PointName, PointSummary, Stop, SweepReport};
 use tidelog_types::Offset;
 use tidelog_types::archive::{Archive, Extent, SegmentName, SegmentRef};
@@ -48,6 +48,8 @@ fn state() -> BucketImage {
             cut_ms: 10,
             pack_bytes: 11,
             behind: [(partition(1), Lag::Backlog)].into_iter().collect(),
+            oldest_ms: None,
+            neighbour: None,
         }),
         origin: Some(point(1)),
         notices: vec![point(2)],
@@ -56,14 +58,15 @@ fn state() -> BucketImage {
         awaited: vec![broker(2)],
         error: error.clone(),
         purged_partitions: 13,
-        purged_topics: Vec::new(),
         sweep: SweepReport {
             erased_partitions: 12,
             erased_before: MetadataIndex(14),
             missing: [partition(2)].into_iter().collect(),
             unknown: [topic_id()].into_iter().collect(),
             error,
+            ..SweepReport::default()
         },
+        ..BucketImage::default()
     }
 }
 
@@ -162,11 +165,38 @@ fn commands_and_records_keep_their_stored_form() {
 }
 
 #[test]
-fn state_keeps_its_purged_topics() {
-    let change = Change::Bucket(Arc::new(BucketImage {
+fn later_fields_and_commands_round_trip() {
+    let (epoch, Command::AlterArchives(mut alter)) = (LeaderEpoch(7), all_commands().remove(0)) else {
+        unreachable!()
+    };
+    let ArchiveEdit::Extend(run) = alter.entries[0].edit else {
+        unreachable!()
+    };
+    alter.entries[0].edit = ArchiveEdit::Mend(8, run);
+    let archive = Archive {
+        end: Offset(40),
+        newest: Some(segment()),
+        ..Archive::default()
+    };
+    let refills = [RefillStep::Archive(archive), RefillStep::Lead(incarnation(1))];
+    let refills = refills.map(|step| Command::Bucket(BucketCommand::Refill(partition(1), epoch, step)));
+    for one in refills.into_iter().chain([
+        Command::AlterArchives(alter),
+        Command::Bucket(BucketCommand::ResumeRetention),
+    ]) {
+        assert_eq!(command::from_bytes(&command::to_bytes(&one)).unwrap(), one);
+    }
+    let mut state = BucketImage {
         purged_topics: vec![topic_id()],
+        spared_topics: vec![topic_id()],
+        claimed_round: 15,
+        retention_rests: true,
         ..state()
-    }));
+    };
+    (state.sweep.scrubbed_round, state.sweep.audited_claim) = (16, 17);
+    let complete = state.complete.as_mut().unwrap();
+    (complete.oldest_ms, complete.neighbour) = (Some(18), Some(point(1).cluster));
+    let change = Change::Bucket(Arc::new(state));
     let read = record::from_message(record::to_message(&change));
     assert!(matches!(read, Ok(record::StoredRecord::Change(read)) if read == change));
 }
