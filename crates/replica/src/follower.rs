@@ -312,7 +312,7 @@ fn follow_up(log: &mut ReplicaLog, progress: LeaderProgress, effects: &mut Vec<E
     log.raise_delete_horizon(progress.delete_horizon);
 }
 
-fn append(log: &mut ReplicaLog, batches: &[BatchInfo], now: Duration) -> AcceptedFetch {
+pub(crate) fn append(log: &mut ReplicaLog, batches: &[BatchInfo], now: Duration) -> AcceptedFetch {
     let mut accepted = AcceptedFetch::default();
     for batch in batches {
         let (epoch, abort) = log.push(batch, now);

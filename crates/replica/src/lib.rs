@@ -60,6 +60,7 @@ pub mod link;
 pub mod log;
 pub mod messages;
 pub mod offline;
+mod producer_scan;
 pub mod producers;
 pub mod repair;
 pub mod replica;
@@ -77,6 +78,7 @@ pub use messages::{
     AppendOutcome, AppendRequest, Assignment, ConsumerRead, FetchPosition, FetchedFromLeader,
     FollowerDurable, FollowerFetch, InvalidFetch, NewBatch, Progress,
 };
+pub use producer_scan::ProducerScan;
 pub use producers::{IfForgotten, OpenTransaction, ProducerTable, SequenceCheck};
 pub use replica::{PartitionStatus, Replica, Settings};
 pub use silence::SilenceDetector;

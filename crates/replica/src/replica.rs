@@ -4,6 +4,7 @@
 mod archive;
 mod ids;
 mod reads;
+mod refill;
 mod refusals;
 mod takeover;
 

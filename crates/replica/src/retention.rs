@@ -4,9 +4,7 @@
 //! The store divides a log into *intervals*, which are runs of adjacent batches with a known size
 //! and append time. The newest batches, which belong to no interval yet, are the *tail*.
 //!
-//! 1. The driver first gets the leader's offsets ([`Replica::expires`](crate::Replica::expires)),
-//!    and then the log's intervals. This order ensures that the intervals cover all committed
-//!    records. If the local start has moved meanwhile, the driver begins again (R33).
+//! 1. The driver begins a [`Check`], reads the log's intervals, and finishes it.
 //! 2. [`plan`] returns the new log start, and when to check the log again.
 //! 3. The driver advances the log start, provided that the leader epoch is unchanged
 //!    ([`Replica::trim`](crate::Replica::trim)). Followers adopt the new log start, and never apply
@@ -19,11 +17,14 @@
 //! Retention deletes whole intervals, but keeps the last batch of the newest deleted interval. It
 //! never deletes records too early, and keeps at most one interval more than the limits require.
 
+mod check;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{LogInterval, LogIntervals, Offset, TopicIdPartition, UNKNOWN_APPEND_MS};
 
+pub use self::check::{Check, Starts};
 use crate::fetch_result::LeaderProgress;
 
 /// Number of a log's intervals examined in one check.
@@ -301,10 +302,9 @@ fn cut(log: &LogIntervals, bounds: LeaderProgress, deletion: Deletion) -> (Offse
 fn next_check(log: &LogIntervals, deletion: Deletion, policy: Policy, moment: Moment) -> Option<NextCheck> {
     let at_ms = match policy.ms {
         Some(ms) => {
-            let pause_ms = (ms / CHECKS_PER_RETENTION).clamp(PAUSE_MS.0, PAUSE_MS.1);
             let old_ms = oldest_ms(log, deletion, moment)?.saturating_add(ms);
             // The data expires one millisecond after `old_ms`.
-            let next_ms = moment.now_ms.saturating_add(pause_ms);
+            let next_ms = moment.now_ms.saturating_add(pause_ms(ms));
             old_ms.saturating_add(1).max(next_ms)
         }
         None => i64::MAX,
@@ -318,6 +318,10 @@ fn next_check(log: &LogIntervals, deletion: Deletion, policy: Policy, moment: Mo
         .bytes
         .map_or(u64::MAX, |bytes| bytes.saturating_add(first_bytes.max(1)));
     Some(NextCheck { at_ms, at_bytes })
+}
+
+fn pause_ms(retention_ms: i64) -> i64 {
+    (retention_ms / CHECKS_PER_RETENTION).clamp(PAUSE_MS.0, PAUSE_MS.1)
 }
 
 /// Returns the append time of the oldest data left by `deletion`. Intervals whose append time lies
