@@ -2,14 +2,15 @@
 //!
 //! An entry of level `n` stands for its last segment, and for all that this segment's footer lists
 //! in the levels below `n`. Deleting from the front therefore breaks no pointer. No function here
-//! reads a segment that ends at or below the archive's start.
+//! reads a segment that ends at or below the archive's start. If a footer is lost, that of the
+//! segment before it lists the rest.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use tidelog_types::archive::{Archive, SegmentRef};
+use tidelog_types::archive::{Archive, Extent, SegmentRef};
 use tidelog_types::{Offset, TopicIdPartition};
 
 use crate::objects::BucketError;
@@ -36,6 +37,33 @@ pub async fn next_levels(
     };
     let footer = store.footer(partition, newest).await?;
     Ok(levels_after(newest, &footer, archive.start, group_size))
+}
+
+/// Returns a footer without records that lists the segments before a lost one. No record of that
+/// is newer than `now_ms`.
+pub async fn stand_in(
+    store: &impl Footers,
+    (partition, archive): (TopicIdPartition, &Archive),
+    lost: SegmentRef,
+    (now_ms, group_size): (i64, usize),
+) -> Result<Footer, BucketError> {
+    let earlier = Archive {
+        newest: store.before(partition, lost.name).await?,
+        ..*archive
+    };
+    let block = Block {
+        start: lost.name.end,
+        last_batch: lost.name.end,
+        end: lost.name.end,
+        append_ms: now_ms,
+        max_timestamp_ms: now_ms,
+        extent: Extent::default(),
+    };
+    Ok(Footer {
+        blocks: vec![block],
+        levels: next_levels(store, partition, &earlier, group_size).await?,
+        ..Footer::default()
+    })
 }
 
 /// Returns the levels for the segment after `at`, without the entries that `start` has passed.
@@ -102,7 +130,7 @@ impl Group {
                     start,
                     max_timestamp_ms,
                 });
-                start = last.name.end;
+                start = last.name.end.max(self.start);
             }
         }
         parts.push(Self {
@@ -114,6 +142,25 @@ impl Group {
         parts.retain(|part| overlaps(part.start..part.last.name.end, offsets));
         parts.reverse();
         parts
+    }
+
+    /// Like [`Self::parts`], if its footer is lost. `before` is the last segment that is not.
+    fn parts_around(self, before: Option<SegmentRef>, offsets: &Range<Offset>) -> Vec<Self> {
+        let start = before.map_or(self.start, |before| before.name.end.max(self.start));
+        let earlier = before.map(|last| Self {
+            last,
+            level: usize::MAX,
+            ..self
+        });
+        let lost = Self {
+            level: 0,
+            start,
+            ..self
+        };
+        let parts = std::iter::once(lost).chain(earlier);
+        parts
+            .filter(|part| overlaps(part.start..part.last.name.end, offsets))
+            .collect()
     }
 }
 
@@ -130,6 +177,7 @@ pub struct Walk {
     since_ms: i64,
     /// The remaining ranges, newest first.
     rest: Vec<Group>,
+    has_met_loss: bool,
 }
 
 impl Walk {
@@ -146,19 +194,34 @@ impl Walk {
             offsets,
             since_ms,
             rest,
+            has_met_loss: false,
         }
     }
 
-    /// Returns the next segment. A call after an error repeats the failed step.
+    /// True if it has passed a missing or damaged footer.
+    pub const fn has_met_loss(&self) -> bool {
+        self.has_met_loss
+    }
+
+    /// Returns the next segment, which may be lost. A call after an error repeats the step.
     pub async fn next(&mut self, store: &impl Footers) -> Result<Option<SegmentRef>, BucketError> {
         while let Some(&group) = self.rest.last() {
             if group.level == 0 {
                 self.rest.pop();
                 return Ok(Some(group.last));
             }
-            let footer = store.footer(self.partition, group.last).await?;
+            let parts = match store.footer(self.partition, group.last).await {
+                Err(error) if error.kind.is_loss() => {
+                    self.has_met_loss = true;
+                    group.parts_around(
+                        store.before(self.partition, group.last.name).await?,
+                        &self.offsets,
+                    )
+                }
+                footer => group.parts(&*footer?, &self.offsets),
+            };
             self.rest.pop();
-            let parts = group.parts(&footer, &self.offsets).into_iter();
+            let parts = parts.into_iter();
             self.rest
                 .extend(parts.filter(|part| part.max_timestamp_ms >= self.since_ms));
         }

@@ -117,6 +117,14 @@ pub trait Footers {
         partition: TopicIdPartition,
         segment: SegmentRef,
     ) -> Result<Arc<Footer>, BucketError>;
+
+    /// Lists the folder of a lost segment, and returns the last intact one of its generation that
+    /// ends earlier.
+    async fn before(
+        &self,
+        partition: TopicIdPartition,
+        lost: SegmentName,
+    ) -> Result<Option<SegmentRef>, BucketError>;
 }
 
 pub trait Segments: Footers {

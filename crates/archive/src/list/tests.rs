@@ -23,6 +23,10 @@ impl Footers for Model {
     async fn fresh_footer(&self, id: TopicIdPartition, at: SegmentRef) -> Result<Arc<Footer>, BucketError> {
         self.footer(id, at).await
     }
+
+    async fn before(&self, _: TopicIdPartition, _: SegmentName) -> Result<Option<SegmentRef>, BucketError> {
+        unreachable!("the model loses no segment")
+    }
 }
 
 fn id() -> TopicIdPartition {

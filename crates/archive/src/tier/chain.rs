@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::future::try_join_all;
 use tidelog_cluster::archives::SegmentRun;
 use tidelog_replica::ProducerTable;
-use tidelog_types::archive::{Extent, SegmentName};
+use tidelog_types::archive::{Extent, SegmentName, SegmentRef};
 use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{BatchInfo, Offset, ProducerState};
 
@@ -44,15 +44,38 @@ impl Chain {
     pub(super) async fn after_archive(view: &View<'_, impl Host>) -> Result<Self, Fault> {
         let (store, archive) = (view.own_store()?, &view.archive);
         let mut chain = Self::starting_at(archive.generation, archive.end);
-        chain.position = archive.end_position;
         if let Some(newest) = archive.live_segment() {
-            let unread = Fault::reading(Offset(archive.end.0 - 1));
-            let footer = store.footer(view.id, newest).await.map_err(unread)?;
-            chain.levels =
-                list::levels_after(newest, &footer, archive.start, view.host.settings().group_size);
-            chain.producers = store.producers(view.id, newest).await.map_err(unread)?;
+            match Self::after(view, newest).await {
+                // A log that is on the disk as a whole is uploaded again instead.
+                Err(Fault::Loss(..)) if view.local_start > archive.start => {
+                    let (now_ms, group_size) = (view.moment()?.now_ms, view.host.settings().group_size);
+                    let footer =
+                        list::stand_in(store, (view.id, archive), newest, (now_ms, group_size)).await?;
+                    chain.levels = list::levels_after(newest, &footer, archive.start, group_size);
+                    chain.producers = ProducerTable::default().reset(archive.end);
+                }
+                read => chain = read?,
+            }
         }
+        chain.position = archive.end_position;
         Ok(chain)
+    }
+
+    pub(super) async fn after(view: &View<'_, impl Host>, segment: SegmentRef) -> Result<Self, Fault> {
+        let (store, end) = (view.own_store()?, segment.name.end);
+        let unread = Fault::reading(Offset(end.0 - 1));
+        let footer = store.footer(view.id, segment).await.map_err(unread)?;
+        Ok(Self {
+            position: footer.position_of(end),
+            levels: list::levels_after(
+                segment,
+                &footer,
+                view.archive.start,
+                view.host.settings().group_size,
+            ),
+            producers: store.producers(view.id, segment).await.map_err(unread)?,
+            ..Self::starting_at(view.archive.generation, end)
+        })
     }
 
     /// Uploads one turn's segments from the `ready_bytes` below `until`. Only the first may be

@@ -22,8 +22,8 @@ pub(super) struct NextGeneration {
 pub(super) fn is_due(view: &View<'_, impl Host>, has_loss: bool) -> Result<bool, Fault> {
     let archive = &view.archive;
     if view.local_start > archive.start {
-        // Unless records are evicted, the start is about to be committed.
-        return Ok(archive.is_evictable && archive.next_generation.is_some());
+        // Records are evicted, or the start is about to be committed.
+        return Ok(false);
     }
     if archive.next_generation.is_some() || has_loss || !view.continues {
         return Ok(true);
@@ -46,10 +46,6 @@ pub(super) async fn advance(
 ) -> Result<bool, Fault> {
     let archive = &view.archive;
     view.own_store()?;
-    if view.local_start > archive.start {
-        view.commit(ArchiveEdit::AbandonGeneration).await?;
-        return Ok(true);
-    }
     let Some(own) = next
         .as_mut()
         .filter(|own| Some(own.chain.generation) == archive.next_generation)

@@ -7,7 +7,7 @@
 //! - `schedule`, `job`: run the jobs in turns, and retry them
 //! - `view`: one partition as a job sees it
 //! - `upload`, `chain`: choose and write segments
-//! - `generation`: uploads a whole log again
+//! - `generation`, `mend`: upload a whole log again, or its part from a lost segment on
 //! - `start`: commits the log start, and applies retention to evicted records (R32)
 //! - `evict`, `space`: raise the local start, by the topic's configs and for room (R31)
 //! - `tail`: resets a replica to the archive's end (R34, R35)
@@ -17,6 +17,7 @@ mod evict;
 mod generation;
 mod host;
 mod job;
+mod mend;
 mod schedule;
 mod settings;
 mod space;

@@ -181,7 +181,7 @@ impl<'a, H: Host> Schedule<'a, H> {
             slot.memory.rescope(&view);
             let memory = slot.memory.clone();
             let hints = Hints {
-                has_loss: self.has_loss(&view),
+                lost: self.lost(&view),
                 urgent_bytes: self.shortage.urgent_bytes,
             };
             return Some(Turn {
@@ -242,8 +242,8 @@ impl<'a, H: Host> Schedule<'a, H> {
         self.shortage = shortage;
     }
 
-    /// True if any job has met a lost segment that the archive still needs.
-    fn has_loss(&self, view: &View<'_, H>) -> bool {
+    /// Returns the highest offset at which a job has met a lost segment of the archive.
+    fn lost(&self, view: &View<'_, H>) -> Option<Offset> {
         let slots = self.lanes.iter().filter_map(|lane| lane.slots.get(&view.id));
         let of_jobs = slots.filter_map(|slot| Some((slot.memory.scope?.1, slot.memory.fault.as_ref()?)));
         let of_space = self
@@ -253,7 +253,8 @@ impl<'a, H: Host> Schedule<'a, H> {
             .map(|(generation, fault)| (*generation, fault));
         of_jobs
             .chain(of_space)
-            .any(|(generation, fault)| lost_offset(view, generation, fault).is_some())
+            .filter_map(|(generation, fault)| lost_offset(view, generation, fault))
+            .max()
     }
 
     fn status(&self) -> Status {

@@ -1,7 +1,7 @@
 //! Moves an archive's start (R32).
 //!
 //! The usual retention checks cover the local log: whatever they delete takes all evicted records
-//! with it. Only a start among the evicted records needs the footers.
+//! with it. So they delete by age only once the evicted records have expired here, by the footers.
 
 use tidelog_cluster::archives::ArchiveEdit;
 use tidelog_replica::retention::{self, Moment, Policy};
@@ -91,16 +91,31 @@ async fn oldest_blocks(
             .saturating_sub(2 * view.host.settings().block_bytes);
     }
     let (mut walk, mut next) = (Walk::new(view.id, archive, view.log_start), view.log_start);
+    let mut is_measured = false;
     for _ in 0..SEGMENTS_PER_CHECK {
-        let Some(segment) = walk.next(store).await.map_err(Fault::reading(next))? else {
+        let Some(segment) = walk.next(store).await? else {
             break;
         };
         let footer = match store.footer(view.id, segment).await {
             Ok(footer) => footer,
-            Err(error) if log.intervals.is_empty() => return Err(Fault::reading(next)(error)),
-            Err(_) => break,
+            Err(_) if is_measured => break,
+            Err(error) if !error.kind.is_loss() => return Err(error.into()),
+            Err(_) => {
+                // The age of a lost segment is unknown, like that of a block from the future.
+                next = segment.name.end.min(view.local_start);
+                log.intervals.push(LogInterval {
+                    last_batch: next,
+                    append_ms: moment.now_ms.saturating_add(1),
+                    max_timestamp_ms: i64::MAX,
+                    size_bytes: 0,
+                });
+                if next >= view.local_start {
+                    break;
+                }
+                continue;
+            }
         };
-        if log.intervals.is_empty() {
+        if !std::mem::replace(&mut is_measured, true) {
             log.size_bytes += archive.end_position.saturating_sub(footer.position_of(next));
         }
         let evicted = footer
@@ -115,15 +130,30 @@ async fn oldest_blocks(
             size_bytes: block.extent.size_bytes.into(),
         }));
         next = segment.name.end;
-        // A block from a clock that was ahead expires with the next old one.
-        let is_ahead = log
-            .intervals
-            .last()
-            .is_some_and(|last| last.append_ms > moment.now_ms);
         let expired = retention::plan(&log, offsets, policy, moment).expired;
-        if next >= view.local_start || (expired.is_none_or(|expired| expired.log_start < next) && !is_ahead) {
+        if next >= view.local_start
+            || (expired.is_none_or(|expired| expired.log_start < next) && !is_ahead(&log, moment))
+        {
             break;
         }
     }
+    if next >= view.local_start && is_ahead(&log, moment) {
+        let local = view
+            .host
+            .intervals(view.id, retention::INTERVALS_PER_CHECK)
+            .await?;
+        if view.inspect(|replica| replica.log().local_start())? != view.local_start {
+            return Err(Fault::Outdated);
+        }
+        log.intervals.extend(local.intervals);
+        log.tail = local.tail;
+    }
     Ok(log)
+}
+
+/// True if the last block is from a clock that was ahead. It expires with the next old one.
+fn is_ahead(log: &LogIntervals, moment: Moment) -> bool {
+    log.intervals
+        .last()
+        .is_some_and(|last| last.append_ms > moment.now_ms)
 }

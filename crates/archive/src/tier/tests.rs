@@ -136,7 +136,7 @@ fn r32_trim_commits_while_upload_hangs() {
 }
 
 #[test]
-fn full_disk_evicts_its_excess_and_stops_at_lost_segment() {
+fn full_disk_evicts_its_excess_once_a_lost_segment_is_back() {
     let broker = Broker::new(&[]);
     let mut pass = start(&broker);
     broker.append(40, Plain);
@@ -149,8 +149,9 @@ fn full_disk_evicts_its_excess_and_stops_at_lost_segment() {
         .retain(|name, _| name.end != Offset(12));
     broker.append(8, Plain);
     pass(10);
-    assert_eq!(broker.offsets(), [0, 8, 48]);
-    assert_eq!(broker.status.borrow().missing, [(id(), Offset(8))]);
+    assert_eq!(broker.offsets(), [0, 16, 48]);
+    assert!(broker.segments.borrow().keys().any(|name| name.end == Offset(12)));
+    assert_eq!(broker.status.borrow().missing, []);
 }
 
 #[test]

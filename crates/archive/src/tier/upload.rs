@@ -9,6 +9,7 @@ use tidelog_types::mutant::{self, Mutant};
 use super::chain::{Chain, ready_end};
 use super::generation::{self, NextGeneration};
 use super::host::Host;
+use super::mend::Mending;
 use super::view::{Fault, View, Wake, between};
 
 /// A backlog of more turns than this is not measured again, which would take long.
@@ -17,8 +18,8 @@ const MEASURED_TURNS: u64 = 16;
 /// The findings of other jobs.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Hints {
-    /// True if the bucket has lost a segment.
-    pub(super) has_loss: bool,
+    /// The highest offset at which the bucket has lost a segment.
+    pub(super) lost: Option<Offset>,
     /// The size at which a tail must be uploaded, because the disk is short of room.
     pub(super) urgent_bytes: Option<u64>,
 }
@@ -47,18 +48,23 @@ pub(super) struct Uploads {
     /// each append to the same interval.
     first: Option<(Offset, i64)>,
     next: Option<Box<NextGeneration>>,
+    mending: Mending,
 }
 
 impl Uploads {
     pub(super) async fn run(&mut self, view: &View<'_, impl Host>, hints: Hints) -> Result<Wake, Fault> {
         self.measure(view).await?;
-        let renews = generation::is_due(view, hints.has_loss)?;
+        let has_evicted = view.archive.is_evictable && view.local_start > view.archive.start;
+        if has_evicted && self.mending.advance(view, hints.lost).await? {
+            return Ok(Wake::NOW);
+        }
+        let renews = generation::is_due(view, hints.lost.is_some())?;
         // A new generation takes its turn first, and the old one keeps growing meanwhile.
         if renews && generation::advance(view, &mut self.next).await? {
             return Ok(Wake::NOW);
         }
         let can_extend = view.continues && view.local_start.max(view.log_start) <= view.archive.end;
-        let wake = if can_extend && !(renews && hints.has_loss) {
+        let wake = if can_extend && !(renews && hints.lost.is_some()) {
             self.extend(view, hints).await?
         } else {
             Wake::NEVER

@@ -212,6 +212,20 @@ impl Footers for Broker {
     async fn fresh_footer(&self, id: TopicIdPartition, at: SegmentRef) -> Result<Arc<Footer>, BucketError> {
         self.footer(id, at).await
     }
+
+    async fn before(
+        &self,
+        _: TopicIdPartition,
+        lost: SegmentName,
+    ) -> Result<Option<SegmentRef>, BucketError> {
+        until(|| !self.is_hanging.get()).await;
+        let is_earlier = |name: &SegmentName| name.generation == lost.generation && name.end < lost.end;
+        let last = self.segments.borrow().keys().copied().rfind(is_earlier);
+        Ok(last.map(|name| SegmentRef {
+            name,
+            footer: Extent::default(),
+        }))
+    }
 }
 
 impl Segments for Broker {
