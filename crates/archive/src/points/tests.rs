@@ -1,3 +1,4 @@
+mod history;
 mod world;
 
 use std::sync::Arc;
@@ -17,7 +18,7 @@ use tidelog_types::{
 
 use self::world::{Object, World, batches, done};
 use super::claim::own_folders;
-use super::find::{FindError, Query, Source, find, inherit, take_over};
+use super::find::{FindError, Query, Source, find, take_over};
 use super::host::take_step;
 use super::restore::{self, Chunk, Sink};
 use super::round::round;
@@ -64,7 +65,7 @@ impl World {
 
     fn restored(&self, id: TopicIdPartition) -> Vec<BatchInfo> {
         let (source, mut log) = (done(find(self, Query::default())).unwrap(), Vec::new());
-        done(restore::log(self, &source.point, id, &mut log)).unwrap();
+        done(restore::log(self, &source.chosen.point, id, &mut log)).unwrap();
         log
     }
 
@@ -91,13 +92,13 @@ impl World {
 
     /// Returns the restored cluster, on a copy of the bucket. No partition has a leader yet.
     fn successor(&self, source: &Source) -> Self {
-        let (new, old) = (Self::new(), restore::image(&source.point));
+        let (new, old) = (Self::new(), restore::image(&source.chosen.point));
         let survivors = Survivors {
             founder: self.broker(),
             others: [].into(),
         };
         let mut image = recover(&old, &self.voters(), &survivors, source.successor).image;
-        inherit(&mut image, &old, source.notice, Some(source.name));
+        source.bequeath(&mut image);
         new.image.replace(image);
         new.objects.replace(self.objects.borrow().clone());
         new.change(&[Change::Broker(Arc::clone(&old.brokers[&self.broker()]))]);
@@ -437,7 +438,7 @@ fn r38_restores_agree_and_stop_the_old_cluster() {
     world.round();
     let [first, second] = [early.clone(), early].map(|source| done(take_over(&world, source)).unwrap());
     assert_eq!(
-        (first.name, first.successor, first.notice),
+        (first.chosen.name, first.successor, first.notice),
         (world.newest(), second.successor, second.notice)
     );
     assert_eq!(done(round(&world)), Err(Stop::Successor.into()));
@@ -504,7 +505,7 @@ fn r38_claim_stops_the_cluster_that_took_the_objects() {
         ));
         claimant.round();
         assert_eq!(
-            done(find(claimant, Query::default())).unwrap().name,
+            done(find(claimant, Query::default())).unwrap().chosen.name,
             claimant.newest()
         );
         loser.objects.replace(claimant.objects.borrow().clone());
@@ -542,5 +543,8 @@ fn trial_leaves_the_old_folder_alone_and_is_not_live() {
     trial.sweep();
     assert_eq!(world.names(), before);
     assert!(before.iter().all(|name| trial.names().contains(name)));
-    assert_eq!(done(find(&trial, Query::default())).unwrap().name, world.newest());
+    assert_eq!(
+        done(find(&trial, Query::default())).unwrap().chosen.name,
+        world.newest()
+    );
 }

@@ -71,8 +71,8 @@ pub(super) fn batches(offsets: Range<u64>, epoch: u32) -> Vec<BatchInfo> {
 
 impl World {
     pub(super) fn new() -> Self {
-        let world = Self {
-            settings: Settings::every(Duration::from_mins(1)),
+        let mut world = Self {
+            settings: Settings::new(Duration::from_mins(1), Duration::ZERO),
             image: RefCell::default(),
             objects: RefCell::default(),
             now: Cell::default(),
@@ -86,6 +86,7 @@ impl World {
             gate: Gate::default(),
             member: Member::default(),
         };
+        world.settings.keeping.length = Duration::ZERO;
         let broker = BrokerImage {
             id: world.broker(),
             epoch: BrokerEpoch(1),
@@ -102,7 +103,7 @@ impl World {
         let id = ClusterId::from_slice(&[1; 16]).unwrap();
         world.change(&[
             Change::ClusterNamed(id),
-            Change::FeatureLevel(level::FIFTH),
+            Change::FeatureLevel(level::SIXTH),
             Change::Broker(Arc::new(broker)),
         ]);
         world
@@ -325,6 +326,22 @@ impl Footers for World {
     async fn fresh_footer(&self, id: TopicIdPartition, at: SegmentRef) -> Result<Arc<Footer>, BucketError> {
         self.footer(id, at).await
     }
+
+    async fn before(
+        &self,
+        id: TopicIdPartition,
+        lost: SegmentName,
+    ) -> Result<Option<SegmentRef>, BucketError> {
+        let earlier = |name: &ObjectName| match *name {
+            ObjectName::Segment(of, name) if of == id && name.end < lost.end => Some(name),
+            _ => None,
+        };
+        let last = self.objects.borrow().keys().filter_map(earlier).max();
+        Ok(last.map(|name| SegmentRef {
+            name,
+            footer: Extent::default(),
+        }))
+    }
 }
 
 impl Segments for World {
@@ -413,6 +430,14 @@ impl Store for World {
         pieces: Vec<(Extent, Vec<BatchInfo>)>,
     ) -> Result<(), BucketError> {
         self.put(name.object(), Object::Pack(pieces))
+    }
+
+    async fn copy_pack(&self, from: PackName, to: PackName, kept: &[Extent]) -> Result<(), BucketError> {
+        let Object::Pack(mut pieces) = self.get(from.object())? else {
+            unreachable!()
+        };
+        pieces.retain(|(extent, _)| kept.contains(extent));
+        self.write_pack(to, pieces).await
     }
 
     async fn read_piece(&self, piece: Piece, _: u64) -> Result<Vec<BatchInfo>, BucketError> {
