@@ -12,6 +12,7 @@ pub enum ObjectName {
         round: u64,
         broker: BrokerId,
         random: u64,
+        edition: u64,
     },
     Point {
         cluster: ClusterId,

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tidelog_types::archive::{Archive, SegmentName};
 use tidelog_types::{ClusterId, TopicIdPartition};
 
-use super::host::{Store, is_lost};
+use super::host::Store;
 use crate::list::Walk;
 use crate::objects::{BucketError, Folder, Folders as _, ListedObject, ObjectName};
 
@@ -58,11 +58,8 @@ impl Inventory {
     ) -> Result<bool, BucketError> {
         let mut walk = Walk::new(self.partition, archive, archive.start);
         loop {
-            let segment = match walk.next(store.objects()).await {
-                Ok(Some(segment)) => segment,
-                Ok(None) => return Ok(true),
-                Err(error) if is_lost(&error) => return Ok(false),
-                Err(error) => return Err(error),
+            let Some(segment) = walk.next(store.objects()).await? else {
+                return Ok(!walk.has_met_loss());
             };
             self.include(store, segment.name.cluster).await?;
             let size_bytes = segment.footer.at + u64::from(segment.footer.size_bytes);

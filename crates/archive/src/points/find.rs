@@ -2,14 +2,15 @@
 //!
 //! Brokers may restore one by one. The first leaves a notice, which names the point for the others.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tidelog_cluster::bucket::{BucketImage, PointName};
+use tidelog_cluster::level::SIXTH;
 use tidelog_cluster::{Change, ClusterImage};
 use tidelog_types::ClusterId;
 
 use super::claim::{names, notice_after};
+use super::history::{self, Opened};
 use super::host::Store;
 use super::point::{Notice, Point};
 use crate::objects::BucketError;
@@ -23,20 +24,38 @@ pub struct Query {
     pub cluster: Option<ClusterId>,
     /// Makes the restore a drill. Drills with the same number and point form one cluster.
     pub trial: Option<u64>,
-    /// The round of an earlier point, for the brokers of a drill beside a running cluster.
-    pub round: Option<u64>,
+    /// Takes the last point up to this time, in milliseconds since 1970.
+    pub at_ms: Option<i64>,
 }
 
 /// A point, and the cluster that it becomes.
 #[derive(Debug, Clone)]
 pub struct Source {
-    pub name: PointName,
-    pub point: Arc<Point>,
+    pub chosen: Opened,
+    /// The lost cluster's last point. It has the history.
+    pub latest: (PointName, Arc<Point>),
     pub successor: ClusterId,
     /// The notice that [`take_over`] writes. A drill has none.
     pub notice: Option<PointName>,
     /// True if the notice exists.
     pub is_taken: bool,
+    at_ms: Option<i64>,
+}
+
+impl Source {
+    pub const fn cluster(&self) -> ClusterId {
+        self.latest.0.cluster
+    }
+
+    /// Gives a recovered image the folders of the lost cluster.
+    pub fn bequeath(&self, recovered: &mut ClusterImage) {
+        inherit(
+            recovered,
+            &self.latest.1.image,
+            self.notice,
+            Some(self.chosen.name),
+        );
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -45,6 +64,8 @@ pub enum FindError {
     Bucket(#[from] BucketError),
     #[error("the bucket has no such restore point; check its URL, including the prefix")]
     NoPoint,
+    #[error("the history has no restore point of that time or earlier; `tidelog bucket points` lists them")]
+    TooEarly,
     #[error("the bucket has restore points of several clusters ({}); choose one", joined(.0))]
     Several(Vec<ClusterId>),
     #[error("cluster {cluster} was already recovered as cluster {successor}; restore that one")]
@@ -66,54 +87,73 @@ fn joined(clusters: &[ClusterId]) -> String {
 
 /// Returns the point to restore. It writes nothing.
 pub async fn find(store: &impl Store, query: Query) -> Result<Source, FindError> {
-    if let Some(cluster) = query.cluster {
-        return find_in(store, cluster, query).await;
-    }
-    let mut live = BTreeMap::new();
-    for cluster in store.clusters().await? {
-        match find_in(store, cluster, query).await {
-            Ok(source) if !source.point.image.bucket.is_trial => live.extend([(cluster, source)]),
-            Ok(_) | Err(FindError::NoPoint | FindError::Superseded { .. }) => {}
-            Err(error) => return Err(error),
-        }
-    }
-    if live.len() > 1 {
-        return Err(FindError::Several(live.into_keys().collect()));
-    }
-    live.into_values().next().ok_or(FindError::NoPoint)
-}
-
-async fn find_in(store: &impl Store, cluster: ClusterId, query: Query) -> Result<Source, FindError> {
+    let cluster = match query.cluster {
+        Some(cluster) => cluster,
+        None => live_cluster(store).await?,
+    };
     let all = names(store, cluster).await?;
     let newest = *all.last().ok_or(FindError::NoPoint)?;
     let mut taken = None;
-    if newest.is_notice() {
+    if newest.is_notice() && query.trial.is_none() {
         let Notice { successor, point } = store.read_notice(newest).await?;
         if has_superseded(store, successor, cluster).await? {
             return Err(FindError::Superseded { cluster, successor });
         }
-        taken = point.filter(|point| all.contains(point));
+        taken = point.map(|point| (point, successor));
     }
-    let name = match query.trial.and(query.round) {
-        Some(round) => all
-            .iter()
-            .copied()
-            .rfind(|name| name.round == round && !name.is_notice()),
-        None => taken.or_else(|| last_point(&all)),
+    let last = last_point(&all).ok_or(FindError::NoPoint)?;
+    let latest = store.read_point(last).await?;
+    let kept = history::kept(store, last, &latest).await?;
+    taken.take_if(|(point, _)| !all.contains(point) && kept.iter().all(|one| one.name != *point));
+    let name = match query.at_ms {
+        Some(at_ms) => history::at(&kept, at_ms).ok_or(FindError::TooEarly)?.name,
+        None => taken.map_or(last, |(point, _)| point),
     };
-    let name = name.ok_or(FindError::NoPoint)?;
+    // An operator may choose again, until the successor has begun.
+    taken.take_if(|(point, _)| *point != name);
     let notice = if taken.is_some() {
         newest
     } else {
         notice_after(newest)
     };
     Ok(Source {
-        name,
-        point: store.read_point(name).await?,
-        successor: successor_of(name, query.trial),
+        chosen: history::open(store, &latest.history, name).await?,
+        latest: (last, latest),
+        successor: taken.map_or_else(
+            || successor_of(last, name, query.trial),
+            |(_, successor)| successor,
+        ),
         notice: query.trial.is_none().then_some(notice),
-        is_taken: query.trial.is_none() && taken.is_some(),
+        is_taken: taken.is_some(),
+        at_ms: query.at_ms,
     })
+}
+
+/// Returns the only cluster that is neither a drill nor superseded.
+async fn live_cluster(store: &impl Store) -> Result<ClusterId, FindError> {
+    let mut live = Vec::new();
+    for cluster in store.clusters().await? {
+        let all = names(store, cluster).await?;
+        let Some((newest, last)) = all.last().copied().zip(last_point(&all)) else {
+            continue;
+        };
+        let is_superseded = newest.is_notice()
+            && has_superseded(store, store.read_notice(newest).await?.successor, cluster).await?;
+        if !is_superseded && !store.read_point(last).await?.image.bucket.is_trial {
+            live.push(cluster);
+        }
+    }
+    live.sort_unstable();
+    match live[..] {
+        [] => Err(FindError::NoPoint),
+        [only] => Ok(only),
+        _ => Err(FindError::Several(live)),
+    }
+}
+
+/// Returns the newest point or notice in a cluster's folder.
+pub async fn newest_name(store: &impl Store, cluster: ClusterId) -> Result<Option<PointName>, BucketError> {
+    Ok(names(store, cluster).await?.pop())
 }
 
 /// True if the successor has begun. From a claim until the claimant's next point, two notices name
@@ -132,28 +172,38 @@ async fn has_superseded(
 /// Stops the old cluster, unless this is a drill. Restore the returned source: it has a newer point
 /// if that cluster was still running. Repeating the call changes nothing.
 pub async fn take_over(store: &impl Store, mut source: Source) -> Result<Source, FindError> {
-    let cluster = source.name.cluster;
+    let cluster = source.cluster();
     if source.notice.is_none() {
         return Ok(source);
     }
     let query = Query {
         cluster: Some(cluster),
-        ..Query::default()
+        trial: None,
+        at_ms: source.at_ms,
     };
     for _ in 0..MAX_TAKEOVERS {
-        source = find_in(store, cluster, query).await?;
+        source = find(store, query).await?;
         let Some(name) = source.notice.filter(|_| !source.is_taken) else {
             return Ok(source);
         };
-        store.write_notice(name, notice_of(source.name)).await?;
-        // A sweep by a point from before the notice may be deleting the chosen one's objects.
+        let last = source.latest.0;
+        if let Err(error) = store
+            .write_notice(name, notice_of(last, source.chosen.name))
+            .await
+        {
+            // Some stores refuse a write while another broker writes the same notice.
+            if newest_name(store, cluster).await? < Some(name) {
+                return Err(error.into());
+            }
+        }
+        // The old cluster may have completed another point meanwhile.
         let all = names(store, cluster).await?;
-        if let Some(newer) = last_point(&all).filter(|last| *last > source.name) {
+        if let Some(newer) = last_point(&all).filter(|newer| *newer > last && query.at_ms.is_none()) {
             let next = PointName {
-                round: name.round.saturating_add(newer.round - source.name.round),
+                round: name.round.saturating_add(newer.round - last.round),
                 ..name
             };
-            store.write_notice(next, notice_of(newer)).await?;
+            store.write_notice(next, notice_of(newer, newer)).await?;
         }
     }
     Err(FindError::StillRunning(cluster))
@@ -203,10 +253,12 @@ pub fn inherit(
     match notice {
         Some(notice) => {
             bucket.notices = old.bucket.notices.iter().copied().chain([notice]).collect();
-            bucket.origin = origin;
+            // Its rounds follow all of the old cluster's, also if it has gone back.
+            (bucket.origin, bucket.round) = (origin, bucket.round.max(notice.round));
         }
         None => bucket.is_trial = true,
     }
+    bucket.retention_rests = recovered.feature_level >= SIXTH;
     recovered.replay(recovered.index, &[Change::Bucket(Arc::new(bucket))]);
 }
 
@@ -214,25 +266,26 @@ fn last_point(names: &[PointName]) -> Option<PointName> {
     names.iter().copied().rfind(|name| !name.is_notice())
 }
 
-fn notice_of(point: PointName) -> Notice {
+fn notice_of(last: PointName, chosen: PointName) -> Notice {
     Notice {
-        successor: successor_of(point, None),
-        point: Some(point),
+        successor: successor_of(last, chosen, None),
+        point: Some(chosen),
     }
 }
 
 /// Derives the new cluster's id, so that brokers which restore at once agree on it.
-fn successor_of(point: PointName, trial: Option<u64>) -> ClusterId {
+fn successor_of(last: PointName, chosen: PointName, trial: Option<u64>) -> ClusterId {
     const ODD: u128 = 0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835;
-    let parts = [
-        point.round,
-        point.random,
+    let mut parts = vec![
+        last.round,
+        last.random,
         trial.unwrap_or(0),
         u64::from(trial.is_some()),
     ];
+    parts.extend((chosen != last).then_some(chosen.random));
     let id = parts
         .into_iter()
-        .fold(u128::from_be_bytes(*point.cluster.as_bytes()), |id, part| {
+        .fold(u128::from_be_bytes(*last.cluster.as_bytes()), |id, part| {
             (id ^ u128::from(part)).wrapping_mul(ODD).rotate_left(64)
         });
     ClusterId::from_slice(&id.to_be_bytes()).expect("128 bits are 16 bytes")

@@ -37,15 +37,27 @@ impl Hold {
 
 /// Is open while this broker finds the cluster's newest point in its own bucket (R38).
 #[derive(Debug, Default)]
-pub struct Gate(AtomicBool);
+pub struct Gate {
+    is_open: AtomicBool,
+    is_replaced: AtomicBool,
+}
 
 impl Gate {
     pub fn is_open(&self) -> bool {
-        self.0.load(Ordering::Relaxed)
+        self.is_open.load(Ordering::Relaxed)
     }
 
     pub fn set(&self, is_open: bool) {
-        self.0.store(is_open, Ordering::Relaxed);
+        self.is_open.store(is_open, Ordering::Relaxed);
+    }
+
+    /// True if another cluster has taken this one's place. Writes here would then get lost.
+    pub fn is_replaced(&self) -> bool {
+        self.is_replaced.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn set_replaced(&self, is_replaced: bool) {
+        self.is_replaced.store(is_replaced, Ordering::Relaxed);
     }
 
     /// True if this broker may write segments and evict.

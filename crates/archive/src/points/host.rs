@@ -13,6 +13,7 @@ use tidelog_types::archive::Extent;
 use tidelog_types::{BatchInfo, BrokerId, ClusterId, LeaderEpoch, Offset, TopicIdPartition};
 
 use super::calls::{Call, CutId, Reply};
+use super::history::Keeping;
 use super::hold::Gate;
 use super::point::{Notice, PackName, Piece, Point};
 use crate::objects::{BucketError, FailureKind, Folders};
@@ -40,8 +41,9 @@ pub struct Settings {
     pub backlog_bytes: u64,
     /// If an archive grows by this much in a round, its next segment is worth a short wait.
     pub busy_bytes: u64,
-    /// Time for which dead points and packs stay, for a drill that reads them. An erasure ends it.
-    pub grace: Duration,
+    pub keeping: Keeping,
+    /// Time after which a partition with a missing segment is audited again.
+    pub recheck: Duration,
     /// Time between the audits of a partition. Orphans and partly dead packs go at this age.
     pub audit_interval: Duration,
     /// Time without a point after which a full store loses its expired segments.
@@ -49,7 +51,7 @@ pub struct Settings {
 }
 
 impl Settings {
-    pub fn every(interval: Duration) -> Self {
+    pub fn new(interval: Duration, history: Duration) -> Self {
         Self {
             interval,
             pause: interval.min(Duration::from_secs(1)),
@@ -61,7 +63,8 @@ impl Settings {
             merge_bytes: MIB / 4,
             backlog_bytes: 256 * MIB,
             busy_bytes: 160 * MIB,
-            grace: (10 * interval).min(Duration::from_hours(1)),
+            keeping: Keeping::new(interval, history),
+            recheck: (10 * interval).min(Duration::from_hours(1)),
             audit_interval: Duration::from_hours(24),
             full_after: Duration::from_mins(10),
         }
@@ -103,6 +106,9 @@ pub trait Store {
         name: PackName,
         pieces: Vec<(Extent, Vec<Self::Batch>)>,
     ) -> Result<(), BucketError>;
+
+    /// Writes a copy of a pack that has only these extents, in their places. They are in order.
+    async fn copy_pack(&self, from: PackName, to: PackName, kept: &[Extent]) -> Result<(), BucketError>;
 
     /// May read ahead within the pack's size.
     async fn read_piece(&self, piece: Piece, pack_bytes: u64) -> Result<Vec<Self::Batch>, BucketError>;
@@ -218,7 +224,7 @@ pub(super) fn cluster_of(image: &ClusterImage) -> Result<ClusterId, RoundError> 
 }
 
 /// True if no retry can bring the object back.
-pub(super) const fn is_lost(error: &BucketError) -> bool {
+pub const fn is_lost(error: &BucketError) -> bool {
     matches!(error.kind, FailureKind::Missing | FailureKind::Damaged)
 }
 

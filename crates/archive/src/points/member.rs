@@ -44,6 +44,7 @@ impl Member {
         let mut due = Duration::ZERO;
         loop {
             self.state().expire(host);
+            self.note_successor(host);
             if host.image().bucket.may_write() && (host.now() >= due || !host.gate().is_open()) {
                 due = host.now() + settings.interval;
                 // The store's status shows a failed request.
@@ -66,7 +67,14 @@ impl Member {
         Ok(reply)
     }
 
-    async fn check(&self, host: &impl Logs) -> Result<(), RoundError> {
+    fn note_successor(&self, host: &impl Logs) {
+        let stops = [self.stop(), host.image().bucket.stop];
+        host.gate().set_replaced(stops.contains(&Some(Stop::Successor)));
+    }
+
+    /// Checks R38 for this broker, and sets its gate.
+    pub async fn check(&self, host: &impl Logs) -> Result<(), RoundError> {
+        self.note_successor(host);
         let mut result = claim::check(host).await;
         if matches!(result, Err(RoundError::Stop(_))) {
             // This broker's metadata may only be a moment behind.
@@ -76,9 +84,11 @@ impl Member {
         }
         if let Err(RoundError::Stop(stop)) = result {
             self.state().stop = Some(stop);
+            self.note_successor(host);
         }
         host.gate().set(result?.is_some());
         self.state().stop = None;
+        self.note_successor(host);
         Ok(())
     }
 

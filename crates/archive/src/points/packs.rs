@@ -6,13 +6,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use tidelog_cluster::bucket::Lag;
-use tidelog_cluster::image::ClusterImage;
+use tidelog_cluster::image::{ClusterImage, TopicImage};
 use tidelog_types::mutant::{self, Mutant};
-use tidelog_types::{ClusterId, TopicIdPartition};
+use tidelog_types::{ClusterId, TopicId, TopicIdPartition};
 
 use super::claim::list;
+use super::history::Erasure;
 use super::host::{Host, Store, is_lost, is_older};
-use super::point::{PackName, Point, Row};
+use super::point::{PackName, Point, Row, compaction_erases};
 use super::writer::PackWriter;
 use crate::objects::{BucketError, Folder};
 
@@ -26,6 +27,10 @@ pub(super) struct Draft {
     round: u64,
     /// The dead bytes of the packs from this round on may be erased records.
     erases_from: Option<u64>,
+}
+
+fn is_saved(topic: &TopicImage) -> bool {
+    topic.is_internal || topic.configs.uses_bucket()
 }
 
 impl Draft {
@@ -44,22 +49,46 @@ impl Draft {
         let has_purged = old.bucket.purged_partitions != image.bucket.purged_partitions
             || old.cluster_id != image.cluster_id;
         if has_purged {
-            self.erase(None);
+            self.empty_since(None);
         }
         let mut gone = std::mem::take(&mut self.point.rows);
         let topics = image.topics().chain(image.deleted_topics());
-        let saved = topics.filter(|topic| topic.is_internal || topic.configs.uses_bucket());
-        for (id, _) in saved.flat_map(|topic| topic.iter()) {
+        for (id, _) in topics
+            .filter(|topic| is_saved(topic))
+            .flat_map(|topic| topic.iter())
+        {
+            // A topic that opts in may have had rows before.
+            let was_known = old.kept_partition(id).is_some();
             let row = gone.remove(&id).unwrap_or_else(|| Row {
                 lag: Some(Lag::Backlog),
+                first_round: if was_known { 0 } else { self.round },
+                packed_since: was_known.then_some(0),
                 ..Row::default()
             });
             self.point.rows.insert(id, row);
         }
+        let is_erased = |id| has_purged && !image.bucket.spared_topics.contains(&id);
         for (id, row) in gone {
-            // A topic that opts out is erased now, because no later point knows its packs.
-            if has_purged || image.kept_partition(id).is_some() {
-                self.erase(row.packed_since);
+            match image
+                .topic(id.topic_id)
+                .or_else(|| image.deleted_topic(id.topic_id))
+            {
+                None if is_erased(id.topic_id) => self.erase(id.topic_id, row.first_round, row.packed_since),
+                None => {}
+                Some(topic) if compaction_erases(topic) => {
+                    self.erase(topic.id, row.first_round, row.packed_since)
+                }
+                // It has opted out, and no later point knows its packs.
+                Some(_) => self.empty_since(row.packed_since),
+            }
+        }
+        for before in old.topics().chain(old.deleted_topics()) {
+            let is_due = match image.topic(before.id).or_else(|| image.deleted_topic(before.id)) {
+                None => !is_saved(before) && is_erased(before.id),
+                Some(now) => compaction_erases(now) && !compaction_erases(before),
+            };
+            if is_due {
+                self.erase(before.id, 0, Some(0));
             }
         }
     }
@@ -72,26 +101,36 @@ impl Draft {
         let may_have_packed = !result
             .as_ref()
             .is_ok_and(|new| new.end == row.end && new.pieces.is_empty());
-        let mut since = row.packed_since;
+        let (mut since, first_round) = (row.packed_since, row.first_round);
+        let (before, is_repacked) = ((row.revision, row.archive.generation), result.is_ok());
         match result {
-            Ok(new) => {
-                let has_changed =
-                    new.revision != row.revision || new.archive.generation != row.archive.generation;
-                if has_changed && self.point.compaction_erases(id.topic_id) {
-                    self.erase(since.take());
-                }
-                row = new;
-            }
+            Ok(new) => row = new,
             Err(lag) => row.fall_behind(lag, self.point.image.archive(id)),
         }
+        if before != (row.revision, row.archive.generation) && self.point.compaction_erases(id.topic_id) {
+            self.erase(id.topic_id, first_round, since);
+            since = since.filter(|_| !is_repacked);
+        }
         row.packed_since = since.or(may_have_packed.then_some(self.round));
+        row.first_round = first_round;
         self.point.rows.insert(id, row);
     }
 
-    fn erase(&mut self, packed_since: Option<u64>) {
+    /// Takes a topic's records out of the earlier points, and its dead ones out of the packs.
+    fn erase(&mut self, topic: TopicId, first_round: u64, packed_since: Option<u64>) {
+        self.empty_since(packed_since);
+        let erasure = Erasure {
+            round: self.round,
+            first_round,
+            packed_since,
+        };
+        self.point.history.erase(topic, erasure);
+    }
+
+    fn empty_since(&mut self, round: Option<u64>) {
         self.point.erasure_round = self.round;
         if !mutant::is_on(Mutant::KeepErasedPacks) {
-            self.erases_from = self.erases_from.into_iter().chain(packed_since).min();
+            self.erases_from = self.erases_from.into_iter().chain(round).min();
         }
     }
 

@@ -8,6 +8,7 @@ use tidelog_cluster::image::{ClusterImage, MetadataIndex, TopicImage};
 use tidelog_types::archive::{Archive, Extent};
 use tidelog_types::{BrokerId, ClusterId, LeaderEpoch, Offset, TopicId, TopicIdPartition};
 
+use super::history::History;
 use crate::objects::ObjectName;
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -35,6 +36,9 @@ pub struct Point {
     pub purged_partitions: u64,
     /// The last round that worked on an erasure.
     pub erasure_round: u64,
+    /// The time between its cluster's points, in milliseconds. 0 if that is unknown.
+    pub interval_ms: u64,
+    pub history: History,
 }
 
 /// One partition's log: its archive, and the records after that.
@@ -53,6 +57,8 @@ pub struct Row {
     pub revision: Revision,
     /// Packs of earlier rounds have no records that the partition's next erasure must remove.
     pub packed_since: Option<u64>,
+    /// Points of earlier rounds have no records of the partition.
+    pub first_round: u64,
 }
 
 /// Identifies how far the log was compacted when it was packed.
@@ -82,6 +88,8 @@ pub struct PackName {
     pub round: u64,
     pub broker: BrokerId,
     pub random: u64,
+    /// 0, or the round in which a copy without erased records replaced it. Stored points name 0.
+    pub edition: u64,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -115,18 +123,45 @@ pub const fn point_object(
 }
 
 impl PackName {
+    pub const fn of(name: ObjectName) -> Option<Self> {
+        let ObjectName::Pack {
+            cluster,
+            round,
+            broker,
+            random,
+            edition,
+        } = name
+        else {
+            return None;
+        };
+        Some(Self {
+            cluster,
+            round,
+            broker,
+            random,
+            edition,
+        })
+    }
+
+    #[must_use]
+    pub const fn original(self) -> Self {
+        Self { edition: 0, ..self }
+    }
+
     pub const fn object(self) -> ObjectName {
         let Self {
             cluster,
             round,
             broker,
             random,
+            edition,
         } = self;
         ObjectName::Pack {
             cluster,
             round,
             broker,
             random,
+            edition,
         }
     }
 }
@@ -143,11 +178,14 @@ impl Point {
         self.image.topic(id).or_else(|| self.image.deleted_topic(id))
     }
 
-    /// True if compaction erases the records that it removes from this topic.
     pub(super) fn compaction_erases(&self, id: TopicId) -> bool {
-        self.topic(id)
-            .is_some_and(|topic| topic.is_compacted() && topic.configs.max_compaction_lag_ms().is_some())
+        self.topic(id).is_some_and(|topic| compaction_erases(topic))
     }
+}
+
+/// True if compaction erases the records that it removes from this topic.
+pub(super) fn compaction_erases(topic: &TopicImage) -> bool {
+    topic.is_compacted() && topic.configs.max_compaction_lag_ms().is_some()
 }
 
 impl Row {
@@ -163,7 +201,7 @@ impl Row {
 
     /// Keeps this row of an earlier cut. It still follows the metadata's archive, so that uploads
     /// count and retention frees space.
-    pub(super) fn fall_behind(&mut self, lag: Lag, archive: Option<&Archive>) {
+    pub fn fall_behind(&mut self, lag: Lag, archive: Option<&Archive>) {
         self.lag = Some(lag);
         let Some(&archive) = archive else { return };
         if archive.end >= self.end {

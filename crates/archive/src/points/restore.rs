@@ -9,7 +9,6 @@ use tidelog_replica::{EpochCache, ProducerTable};
 use tidelog_types::archive::{Archive, SegmentRef};
 use tidelog_types::{Abort, BatchInfo, EpochEntry, LeaderEpoch, Offset, ProducerState, TopicIdPartition};
 
-use super::audit::Inventory;
 use super::host::{Store, is_lost};
 use super::point::{Point, Row};
 use crate::list::Walk;
@@ -75,7 +74,8 @@ pub fn image(point: &Point) -> ClusterImage {
     image
 }
 
-fn archive(point: &Point, id: TopicIdPartition) -> Option<Archive> {
+/// Returns the archive that goes with the restored [`log`].
+pub fn archive(point: &Point, id: TopicIdPartition) -> Option<Archive> {
     let row = point
         .rows
         .get(&id)
@@ -91,20 +91,6 @@ fn local_start(point: &Point, id: TopicIdPartition, row: &Row) -> Offset {
     let is_whole =
         row.archive.was_compacted || point.topic(id.topic_id).is_some_and(|topic| topic.is_compacted());
     if is_whole { row.start } else { row.tail_start() }
-}
-
-/// True if the bucket lists all segments of a partition. [`log`] reads only the last one, unless
-/// the topic is compacted.
-pub async fn has_segments(
-    store: &impl Store,
-    point: &Point,
-    id: TopicIdPartition,
-) -> Result<bool, BucketError> {
-    let archive = archive(point, id).unwrap_or_default();
-    Inventory::of(store, id, &[])
-        .await?
-        .tick_off(store, &archive)
-        .await
 }
 
 /// Streams the part of a partition that belongs on a disk. A partition without a row is empty.

@@ -2,16 +2,18 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::future::join;
 use tidelog_cluster::bucket::{Lag, PointName, PointSummary, RoundStep};
 use tidelog_cluster::image::ClusterImage;
-use tidelog_cluster::level::FIFTH;
+use tidelog_cluster::level::{FIFTH, SIXTH};
 use tidelog_types::{ClusterId, TopicId};
 
 use super::calls::CutId;
 use super::claim;
 use super::cut::Cut;
+use super::history::{self, History};
 use super::host::{Host, RoundError, Store as _, cluster_of, is_lost, is_older, take_step};
 use super::packs::Draft;
 use super::point::Point;
@@ -77,7 +79,9 @@ pub(super) async fn round(host: &impl Host) -> Result<(), RoundError> {
         && let Some(point) = &round.image.bucket.complete
         && is_older(host, point.cut_ms, host.settings().full_after)
     {
-        sweep::make_room(host, point.name, round.number).await?;
+        let age = Duration::from_millis(host.wall_ms().abs_diff(point.cut_ms));
+        let time = age.saturating_sub(host.settings().full_after);
+        sweep::make_room(host, point.name, round.number, time).await?;
     }
     result.map(drop)
 }
@@ -135,12 +139,14 @@ impl<H: Host> Round<'_, H> {
         let (host, bucket) = (self.host, &self.image.bucket);
         let found = self.base().await?;
         let is_continued = found.is_some() && bucket.complete.is_some();
-        let base = found.unwrap_or_default();
+        let base = found.clone().unwrap_or_default();
         let point = Point {
             voters: host.voters(),
             cut_ms: host.wall_ms(),
             began_at: self.image.index,
             purged_partitions: bucket.purged_partitions,
+            interval_ms: host.settings().interval.as_millis() as u64,
+            history: History::default(),
             ..Point::clone(&base)
         };
         let mut draft = Draft::new(point, self.cluster, self.number);
@@ -155,6 +161,11 @@ impl<H: Host> Round<'_, H> {
         note_purges(&mut draft.point, &base, self.number);
         sort_folders(&mut draft.point, &base, folders, is_continued);
         let emptied = draft.empty_packs(host).await;
+        let (new, base) = (
+            (&mut draft.point, self.number),
+            bucket.base().zip(found.as_deref()),
+        );
+        history::advance(host, new, base, is_continued, &self.clusters()).await?;
         self.publish(draft.point).await?;
         Ok(error.or(emptied.err().map(|error| error.text)))
     }
@@ -170,11 +181,36 @@ impl<H: Host> Round<'_, H> {
         }
     }
 
+    /// Returns this cluster, and those that it has succeeded.
+    fn clusters(&self) -> Vec<ClusterId> {
+        let earlier = self.image.bucket.notices.iter().map(|notice| notice.cluster);
+        std::iter::once(self.cluster).chain(earlier).collect()
+    }
+
+    /// Returns a cluster that had points when this one began, for as long as the history lasts. An
+    /// operator may have meant to restore it.
+    async fn neighbour(&self, point: &Point) -> Result<Option<ClusterId>, BucketError> {
+        let (store, bucket) = (self.host.store(), &self.image.bucket);
+        let is_young = Duration::from_millis(point.history.running_ms) < self.host.settings().keeping.length;
+        let others = match &bucket.complete {
+            None if !bucket.has_begun => store.clusters().await?,
+            last => Vec::from_iter(last.as_ref().and_then(|last| last.neighbour).filter(|_| is_young)),
+        };
+        for other in others.into_iter().filter(|other| *other != self.cluster) {
+            if claim::names(store, other)
+                .await?
+                .pop()
+                .is_some_and(|newest| !newest.is_notice())
+            {
+                return Ok(Some(other));
+            }
+        }
+        Ok(None)
+    }
+
     async fn topic_folders(&self) -> Result<Vec<(ClusterId, TopicId)>, BucketError> {
-        let mut clusters = vec![self.cluster];
-        clusters.extend(self.image.bucket.notices.iter().map(|notice| notice.cluster));
         let mut folders = Vec::new();
-        for cluster in clusters {
+        for cluster in self.clusters() {
             let topics = self.host.store().objects().topics(cluster).await?;
             folders.extend(topics.into_iter().map(|topic| (cluster, topic)));
         }
@@ -208,12 +244,19 @@ impl<H: Host> Round<'_, H> {
             round: self.number,
             random: self.host.random().max(1),
         };
-        let summary = PointSummary {
+        let mut summary = PointSummary {
             name,
             cut_ms: point.cut_ms,
             pack_bytes: point.packs.values().map(|pack| pack.size_bytes).sum(),
             behind: point.behind().collect(),
+            oldest_ms: None,
+            neighbour: None,
         };
+        if point.image.feature_level >= SIXTH {
+            summary.oldest_ms = point.history.points.first().map(|oldest| oldest.cut_ms);
+            // Rights may end at this cluster's folder.
+            summary.neighbour = self.neighbour(&point).await.unwrap_or_default();
+        }
         let newest = self.check().await?;
         self.step(RoundStep::Name { name, newest }).await?;
         self.host.store().write_point(name, Arc::new(point)).await?;

@@ -1,28 +1,27 @@
-//! Deletes the objects that a complete point proves dead (R37).
+//! Deletes the objects that neither a complete point nor its history needs (R37).
 //!
-//! No later point names such an object, so a deposed sweeper does no harm.
+//! No later point names such an object, so a deposed sweeper does no harm. A point goes before its
+//! objects, so one that exists is whole.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::future::join_all;
-use tidelog_cluster::bucket::{PointName, RoundStep, Stop, SweepReport};
-use tidelog_types::archive::{Archive, SegmentName};
+use tidelog_cluster::bucket::{PointName, RoundStep, SweepReport};
+use tidelog_types::archive::Archive;
 use tidelog_types::mutant::{self, Mutant};
-use tidelog_types::{ClusterId, Offset, TopicIdPartition};
+use tidelog_types::{ClusterId, Offset, TopicId, TopicIdPartition};
 
-use super::audit::Inventory;
-use super::claim::{check, own_folders};
-use super::host::{Host, RoundError, Store, is_older, take_step};
-use super::point::Point;
+use super::claim::{check, list, names, own_folders};
+use super::host::{Host, RoundError, Store, take_step};
+use super::needs::Needs;
+use super::point::{PackName, Point, point_object};
+use super::scrub::scrub;
+use super::visit::{Need, Visit, visit};
 use crate::objects::{BucketError, Folder, Folders as _, ListedObject, ObjectName};
 
 /// Number of partitions that are swept at once.
 const PARALLEL: usize = 8;
-/// Number of names that one request lists.
-const PAGE: usize = 1000;
-/// A partition is listed about one page a round, but at least once in this many rounds.
-const MAX_REST_ROUNDS: usize = 60;
 /// Maximum number of names that are deleted after one listing of a folder.
 const MAX_DELETIONS: usize = 100_000;
 /// Number of rounds within which a failed write may still take effect. At the pace of
@@ -32,35 +31,13 @@ pub(super) const LATE_ROUNDS: u64 = 24;
 /// Remembers what was listed, to save requests.
 #[derive(Default)]
 pub(super) struct Sweeper {
+    needs: Needs,
     visits: BTreeMap<TopicIdPartition, Visit>,
-    /// The points within the grace time, after the newest one beyond it.
-    recent: VecDeque<RecentPoint>,
-}
-
-struct RecentPoint {
-    seen: Duration,
-    round: u64,
-    packs: BTreeSet<ObjectName>,
-}
-
-/// The last listing of a partition.
-#[derive(Clone, Copy)]
-struct Visit {
-    generation: u64,
-    start: Offset,
-    /// No segment dies before the start reaches this offset.
-    oldest_end: Offset,
-    rests_until: Duration,
-    audit_at: Duration,
-    is_whole: bool,
-}
-
-/// The reason to list a partition, the most urgent first.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Need {
-    Erasure,
-    Deletion,
-    Audit,
+    /// The claim since which the visits were made.
+    claimed_round: u64,
+    /// The folders of purged topics that a store lists although they are empty, each with its
+    /// pause and its next listing.
+    empty_folders: BTreeMap<(ClusterId, TopicId), (Duration, Duration)>,
 }
 
 impl Sweeper {
@@ -68,7 +45,7 @@ impl Sweeper {
     pub(super) async fn run(mut self, host: &impl Host) {
         let mut last = None;
         loop {
-            if host.image().bucket.stop == Some(Stop::PointMissing) {
+            if host.image().bucket.stop.is_some() {
                 // Segments may be gone too.
                 self.visits.clear();
             }
@@ -103,12 +80,17 @@ impl Sweeper {
     ) -> Result<(), RoundError> {
         let point = host.store().read_point(name).await?;
         let clusters = own_folders(host).await?;
-        report.unknown = point.unknown_topics.iter().copied().collect();
-        let proof = self.proof(host, name.round, &point);
-        let mut is_erased =
-            delete_rounds(host.store(), &clusters, proof, |round| round <= proof.round).await?;
-        is_erased &= delete_topics(host.store(), &clusters, &point).await?;
-        is_erased &= !point.packs.values().any(|pack| pack.must_go);
+        let claimed_round = point.image.bucket.claimed_round;
+        if std::mem::replace(&mut self.claimed_round, claimed_round) != claimed_round {
+            self.visits.clear();
+        }
+        let mut is_erased = self
+            .delete_points(host.store(), &clusters, (name, &point))
+            .await?;
+        let unknown = point.unknown_topics.iter().copied();
+        report.unknown = unknown.filter(|id| !self.needs.has_topic(*id)).collect();
+        is_erased &= self.erase_packs(host, &clusters, (name, &point), report).await?;
+        is_erased &= self.delete_topics(host, &clusters, &point).await?;
         if is_erased {
             report.erased_partitions = point.purged_partitions;
         }
@@ -121,40 +103,165 @@ impl Sweeper {
             .filter(|id| point.rows.contains_key(id) && !self.visits.contains_key(id));
         let broken = self.visits.iter().filter(|(_, visit)| !visit.is_whole);
         report.missing = broken.map(|(id, _)| id).chain(earlier).copied().collect();
-        if visited? && is_erased && !point.behind().any(|(id, _)| point.compaction_erases(id.topic_id)) {
+        visited?;
+        let due = self.due(host, &point);
+        if due.iter().all(|(_, id, _)| self.visits.contains_key(id)) {
+            report.audited_claim = claimed_round;
+        }
+        is_erased &= due.iter().all(|(need, ..)| *need != Need::Erasure);
+        if is_erased && !point.behind().any(|(id, _)| point.compaction_erases(id.topic_id)) {
             report.erased_before = point.began_at;
         }
         Ok(())
     }
 
-    /// Returns the point by which earlier points and packs are deleted.
-    fn proof(&mut self, host: &impl Host, round: u64, point: &Point) -> &RecentPoint {
-        self.recent.push_back(RecentPoint::of(host, round, point));
-        while let Some(second) = self.recent.get(1)
-            && (self.recent[0].round <= point.erasure_round
-                || second.seen + host.settings().grace <= host.now())
-        {
-            self.recent.pop_front();
+    /// Deletes the earlier points that `point` does not keep, and learns what the others need. The
+    /// last of `clusters` is this one. The others keep their notices.
+    async fn delete_points(
+        &mut self,
+        store: &impl Store,
+        clusters: &[ClusterId],
+        (name, point): (PointName, &Point),
+    ) -> Result<bool, BucketError> {
+        let kept: BTreeSet<_> = point.history.points.iter().map(|kept| kept.name).collect();
+        let (mut present, mut is_clear) = (BTreeSet::new(), true);
+        for &cluster in clusters {
+            let is_dead = |other: &PointName| {
+                let is_past = if cluster == name.cluster {
+                    other.round < name.round
+                } else {
+                    !other.is_notice()
+                };
+                is_past && !kept.contains(other)
+            };
+            let mut all = names(store, cluster).await?;
+            if all.iter().any(is_dead) {
+                let dead = all.into_iter().filter(is_dead).map(point_object);
+                store.objects().delete(dead.collect()).await?;
+                all = names(store, cluster).await?;
+                is_clear &= !all.iter().any(is_dead);
+            }
+            present.extend(all);
         }
-        &self.recent[0]
+        self.needs.update(store, (name, point), &present).await?;
+        Ok(is_clear)
     }
 
-    /// Lists partitions for about one interval. Returns true if no erasure is left.
-    async fn visit_all(
+    /// Deletes dead packs, and scrubs the others. Returns true if none has erased records.
+    async fn erase_packs(
+        &self,
+        host: &impl Host,
+        clusters: &[ClusterId],
+        (name, point): (PointName, &Point),
+        report: &mut SweepReport,
+    ) -> Result<bool, BucketError> {
+        let (store, is_past) = (host.store(), |round| round <= name.round);
+        let Some(present) = self.delete_packs(store, clusters, point, is_past).await? else {
+            return Ok(false);
+        };
+        if point.packs.values().any(|pack| pack.must_go) {
+            return Ok(false);
+        }
+        let rounds = point.history.erasures.values().map(|one| one.round);
+        let Some(last) = rounds.max().filter(|last| *last > report.scrubbed_round) else {
+            return Ok(true);
+        };
+        let is_done = scrub(host, (name, point), &self.needs, &present, report.scrubbed_round).await?;
+        let is_done = self
+            .delete_packs(store, clusters, point, is_past)
+            .await?
+            .is_some()
+            && is_done;
+        if is_done {
+            report.scrubbed_round = last;
+        }
+        Ok(is_done)
+    }
+
+    /// Deletes replaced editions, and the packs of past rounds that no point names. If a listing
+    /// then shows none, returns the newest edition of each needed pack.
+    async fn delete_packs(
+        &self,
+        store: &impl Store,
+        clusters: &[ClusterId],
+        point: &Point,
+        is_past: impl Fn(u64) -> bool,
+    ) -> Result<Option<BTreeMap<PackName, PackName>>, BucketError> {
+        let mut needed = self.needs.packs();
+        needed.retain(|pack| point.packs.contains_key(pack) || !mutant::is_on(Mutant::SweepKeptPacks));
+        for _ in 0..2 {
+            let mut all = Vec::new();
+            for &cluster in clusters {
+                let listed = list(store, Folder::Packs(cluster)).await?;
+                all.extend(listed.into_iter().filter_map(|object| PackName::of(object.name)));
+            }
+            let editions = all.iter().map(|pack| (pack.original(), *pack));
+            let present: BTreeMap<_, _> = editions.filter(|(pack, _)| needed.contains(pack)).collect();
+            all.retain(|pack| match present.get(&pack.original()) {
+                Some(newest) => pack != newest && !point.packs.contains_key(pack),
+                None => clusters.last() != Some(&pack.cluster) || is_past(pack.round),
+            });
+            if all.is_empty() {
+                return Ok(Some(present));
+            }
+            store
+                .objects()
+                .delete(all.into_iter().map(PackName::object).collect())
+                .await?;
+        }
+        Ok(None)
+    }
+
+    async fn delete_topics(
         &mut self,
         host: &impl Host,
         clusters: &[ClusterId],
         point: &Point,
     ) -> Result<bool, BucketError> {
+        let (settings, mut is_clear) = (host.settings(), true);
+        self.empty_folders
+            .retain(|folder, _| point.dead_folders.contains(folder));
+        for &folder @ (cluster, topic) in &point.dead_folders {
+            let (pause, due) = self.empty_folders.get(&folder).copied().unwrap_or_default();
+            if !clusters.contains(&cluster) || host.now() < due || self.needs.has_topic(topic) {
+                continue;
+            }
+            // A topic that has opted out may come back, with a later generation.
+            let is_purged = point.topic(topic).is_none();
+            let is_dead = |name| matches!(name, ObjectName::Segment(_, name) if is_purged || name.generation < point.image.index.0);
+            let deleted = clear(host.store(), Folder::Topic(cluster, topic), is_dead).await?;
+            is_clear &= deleted.is_some();
+            if is_purged && deleted == Some(0) {
+                let pause = (2 * pause).max(settings.interval).min(settings.audit_interval);
+                self.empty_folders.insert(folder, (pause, host.now() + pause));
+            }
+        }
+        Ok(is_clear)
+    }
+
+    /// Lists partitions for about one interval.
+    async fn visit_all(
+        &mut self,
+        host: &impl Host,
+        clusters: &[ClusterId],
+        point: &Point,
+    ) -> Result<(), BucketError> {
         self.visits.retain(|id, _| point.rows.contains_key(id));
         let until = host.now() + host.settings().interval;
         let mut failure = None;
         for some in self.due(host, point).chunks(PARALLEL) {
             let mut pending = Vec::new();
             for &(_, id, archive) in some {
-                pending.push(visit(host, clusters, id, archive, self.visits.get(&id).copied()));
+                pending.push(visit(
+                    host,
+                    clusters,
+                    (id, archive),
+                    &self.needs,
+                    self.visits.get(&id),
+                ));
             }
-            for (result, (_, id, _)) in join_all(pending).await.into_iter().zip(some) {
+            let results = join_all(pending).await;
+            for (result, (_, id, _)) in results.into_iter().zip(some) {
                 match result {
                     Ok(visit) => self.visits.extend([(*id, visit)]),
                     Err(error) => failure = Some(error),
@@ -164,11 +271,7 @@ impl Sweeper {
                 break;
             }
         }
-        let is_erased = self
-            .due(host, point)
-            .iter()
-            .all(|(need, ..)| *need != Need::Erasure);
-        failure.map_or(Ok(is_erased), Err)
+        failure.map_or(Ok(()), Err)
     }
 
     fn due(&self, host: &impl Host, point: &Point) -> Vec<(Need, TopicIdPartition, Archive)> {
@@ -179,116 +282,22 @@ impl Sweeper {
                 Some(live) if mutant::is_on(Mutant::SweepByLiveMetadata) => *live,
                 _ => row.archive,
             };
-            let need = match self
-                .visits
-                .get(&id)
-                .filter(|last| last.generation == archive.generation)
-            {
-                _ if archive == Archive::default() => continue,
-                None if point.compaction_erases(id.topic_id) => Need::Erasure,
-                None => Need::Deletion,
-                Some(last)
-                    if archive.newest.is_some_and(|newest| newest.name.end > last.start)
-                        && archive.start >= last.oldest_end
-                        && now >= last.rests_until =>
-                {
-                    Need::Deletion
-                }
-                Some(last) if now >= last.audit_at || (!last.is_whole && archive.start > last.start) => {
-                    Need::Audit
-                }
-                Some(_) => continue,
-            };
-            due.push((need, id, archive));
+            let erases = point.compaction_erases(id.topic_id);
+            let need = Need::of(self.visits.get(&id), (id, &archive), &self.needs, erases, now);
+            due.extend(need.map(|need| (need, id, archive)));
         }
         due.sort_by_key(|(need, id, _)| (*need, self.visits.get(id).map(|last| last.rests_until)));
         due
     }
 }
 
-impl RecentPoint {
-    fn of(host: &impl Host, round: u64, point: &Point) -> Self {
-        Self {
-            seen: host.now(),
-            round,
-            packs: point.packs.keys().map(|name| name.object()).collect(),
-        }
-    }
-}
-
-fn is_dead(name: SegmentName, archive: &Archive) -> bool {
-    name.generation < archive.generation
-        || (name.generation == archive.generation && name.end <= archive.start)
-        || (name.end > archive.end && mutant::is_on(Mutant::SweepUncommitted))
-}
-
-/// Deletes a partition's dead segments. An audit also finds its orphans and its missing segments.
-async fn visit(
-    host: &impl Host,
-    clusters: &[ClusterId],
-    id: TopicIdPartition,
-    archive: Archive,
-    last: Option<Visit>,
-) -> Result<Visit, BucketError> {
-    let (store, settings, now) = (host.store(), host.settings(), host.now());
-    let mut listing = Inventory::of(store, id, clusters).await?;
-    let (mut dead, live): (Vec<SegmentName>, Vec<_>) = listing
-        .segments
-        .keys()
-        .partition(|name| is_dead(**name, &archive));
-    let ends = live
-        .iter()
-        .filter(|name| name.generation == archive.generation)
-        .map(|name| name.end);
-    let mut visit = Visit {
-        generation: archive.generation,
-        start: archive.start,
-        oldest_end: ends.fold(archive.end + 1, Offset::min),
-        rests_until: now + settings.interval * (live.len() / PAGE).min(MAX_REST_ROUNDS) as u32,
-        audit_at: last
-            .filter(|last| last.is_whole)
-            .map_or(now, |last| last.audit_at),
-        is_whole: true,
-    };
-    if now >= visit.audit_at {
-        // A full store may have lost the segments below the current start.
-        let start = host
-            .image()
-            .archive(id)
-            .map_or(archive.start, |live| live.start.max(archive.start));
-        visit.is_whole = listing.tick_off(store, &Archive { start, ..archive }).await?;
-        visit.audit_at = now
-            + if visit.is_whole {
-                settings.audit_interval
-            } else {
-                settings.grace
-            };
-        dead.extend(live.into_iter().filter(|name| {
-            let is_within =
-                name.generation == archive.generation && start < name.end && name.end <= archive.end;
-            let is_orphan = listing
-                .segments
-                .get(name)
-                .is_some_and(|(_, written_ms)| is_older(host, *written_ms, settings.audit_interval));
-            visit.is_whole && is_within && is_orphan
-        }));
-    }
-    if !dead.is_empty() {
-        let names = dead
-            .into_iter()
-            .map(|name| ObjectName::Segment(id, name))
-            .collect();
-        store.objects().delete(names).await?;
-    }
-    Ok(visit)
-}
-
-/// Deletes a folder's dead objects. Returns true if a listing then shows none.
+/// Deletes a folder's dead objects. Returns their number if a listing then shows none.
 async fn clear(
     store: &impl Store,
     folder: Folder,
     is_dead: impl Fn(ObjectName) -> bool + Sync,
-) -> Result<bool, BucketError> {
+) -> Result<Option<usize>, BucketError> {
+    let mut count = 0;
     for _ in 0..2 {
         let mut dead = Vec::new();
         let mut visit = |object: ListedObject| {
@@ -298,73 +307,42 @@ async fn clear(
         };
         store.objects().list(folder, &mut visit).await?;
         if dead.is_empty() {
-            return Ok(true);
+            return Ok(Some(count));
         }
+        count += dead.len();
         dead.sort_unstable();
         store.objects().delete(dead).await?;
     }
-    Ok(false)
+    Ok(None)
 }
 
-/// Deletes the points before `proof`, and the packs of past rounds that it does not name. The last
-/// of `clusters` is this one. The others keep their notices.
-async fn delete_rounds(
-    store: &impl Store,
-    clusters: &[ClusterId],
-    proof: &RecentPoint,
-    is_past: impl Fn(u64) -> bool + Sync,
-) -> Result<bool, BucketError> {
-    let mut is_clear = true;
-    for &cluster in clusters {
-        let is_own = clusters.last() == Some(&cluster);
-        let is_dead = |name: ObjectName| match name {
-            ObjectName::Point { round, .. } if is_own => round < proof.round,
-            ObjectName::Point { random, .. } => random != 0,
-            ObjectName::Pack { round, .. } => (!is_own || is_past(round)) && !proof.packs.contains(&name),
-            ObjectName::Segment(..) => false,
-        };
-        is_clear &= clear(store, Folder::Points(cluster), is_dead).await?;
-        is_clear &= clear(store, Folder::Packs(cluster), is_dead).await?;
-    }
-    Ok(is_clear)
-}
-
-async fn delete_topics(
-    store: &impl Store,
-    clusters: &[ClusterId],
-    point: &Point,
-) -> Result<bool, BucketError> {
-    let mut is_clear = true;
-    for &(cluster, topic) in &point.dead_folders {
-        // A topic that has opted out may come back, with a later generation.
-        let is_purged = point.topic(topic).is_none();
-        let is_dead = |name| matches!(name, ObjectName::Segment(_, name) if is_purged || name.generation < point.image.index.0);
-        if clusters.contains(&cluster) {
-            is_clear &= clear(store, Folder::Topic(cluster, topic), is_dead).await?;
-        }
-    }
-    Ok(is_clear)
-}
-
-/// Frees space in a store that is too full for a point. This is the one exception to R37: the
-/// newest point loses the records that were deleted since. `failed` is the round that just failed.
-pub(super) async fn make_room(host: &impl Host, name: PointName, failed: u64) -> Result<(), RoundError> {
+/// Frees space in a store that has been too full for a point for some time. This is the one
+/// exception to R37. The history loses its older half in each interval. Then the newest point loses
+/// the records that were deleted since. `failed` is the round that just failed.
+pub(super) async fn make_room(
+    host: &impl Host,
+    name: PointName,
+    failed: u64,
+    time: Duration,
+) -> Result<(), RoundError> {
     let (store, image) = (host.store(), host.image());
-    let point = store.read_point(name).await?;
+    let mut point = Point::clone(&*store.read_point(name).await?);
     let clusters = own_folders(host).await?;
+    let halvings = u32::try_from(time.as_millis() / host.settings().interval.as_millis().max(1) + 1);
+    let kept = &mut point.history.points;
+    let left = kept.len().checked_shr(halvings.unwrap_or(u32::MAX)).unwrap_or(0);
+    kept.drain(..kept.len() - left);
+    let mut sweeper = Sweeper::default();
+    sweeper.delete_points(store, &clusters, (name, &point)).await?;
     // The packs of failed rounds go too, unless one of their points was written, or may still be.
     let is_newest = check(host).await? == Some(name);
     let may_land =
         |round| round + LATE_ROUNDS > failed && image.bucket.names.iter().any(|late| late.round == round);
     let is_past = |round| round <= name.round || (is_newest && round <= failed && !may_land(round));
-    delete_rounds(
-        store,
-        &clusters,
-        &RecentPoint::of(host, name.round, &point),
-        is_past,
-    )
-    .await?;
-    for (&id, row) in &point.rows {
+    sweeper.delete_packs(store, &clusters, &point, is_past).await?;
+    sweeper.delete_topics(host, &clusters, &point).await?;
+    sweeper.visit_all(host, &clusters, &point).await?;
+    for (&id, row) in point.rows.iter().filter(|_| left == 0) {
         let start = match image.archive(id) {
             _ if image.kept_partition(id).is_none() => Offset::MAX,
             Some(archive) if archive.start > row.archive.start => archive.start,

@@ -26,6 +26,7 @@ impl<'a, H: Host> PackWriter<'a, H> {
             round,
             broker: host.broker(),
             random: host.random(),
+            edition: 0,
         };
         Self {
             host,
