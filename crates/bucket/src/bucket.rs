@@ -140,6 +140,11 @@ impl Bucket {
         self.store.compare(&names::path(name), parts).await
     }
 
+    /// Copies an object within the store, without a download.
+    pub async fn copy(&self, from: ObjectName, to: ObjectName) -> Result<(), BucketError> {
+        self.store.copy(&names::path(from), names::path(to)).await
+    }
+
     pub async fn get(&self, name: ObjectName) -> Result<Bytes, BucketError> {
         self.store.get(&names::path(name)).await
     }
@@ -238,6 +243,14 @@ impl Footers for Bucket {
         segment: SegmentRef,
     ) -> Result<Arc<Footer>, BucketError> {
         self.reader.footers.fresh_footer(partition, segment).await
+    }
+
+    async fn before(
+        &self,
+        partition: TopicIdPartition,
+        lost: SegmentName,
+    ) -> Result<Option<SegmentRef>, BucketError> {
+        self.reader.footers.before(partition, lost).await
     }
 }
 

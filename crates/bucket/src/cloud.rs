@@ -6,13 +6,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::{StreamExt as _, stream};
+use futures::future::BoxFuture;
+use futures::{FutureExt as _, StreamExt as _, TryFutureExt as _, stream};
 use object_store::aws::AmazonS3Builder;
 use object_store::azure::MicrosoftAzureBuilder;
 use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::path::Path;
 use object_store::{
-    Certificate, ClientOptions, GetOptions, ObjectMeta, ObjectStore, ObjectStoreExt as _, RetryConfig,
+    BackoffConfig, Certificate, ClientOptions, GetOptions, ObjectMeta, ObjectStore, ObjectStoreExt as _,
+    RetryConfig,
 };
 use tidelog_archive::objects::{BucketError, FailureKind};
 
@@ -21,10 +23,16 @@ use crate::settings::{CloudLocation, Provider, Settings, SettingsError, check_op
 use crate::transfer::{Comparison, Item, PAGE, Pages, check_whole, missing, too_short};
 
 const RETRIES: usize = 2;
+const PATIENT_RETRIES: usize = 16;
+const MAX_BACKOFF: Duration = Duration::from_secs(4);
 const MAX_CAUSE_CHARS: usize = 300;
+
+/// Fetches a token from the service that issues credentials, unless one is cached.
+type LogIn = Box<dyn Fn() -> BoxFuture<'static, object_store::Result<()>> + Send + Sync>;
 
 pub(crate) struct Cloud {
     store: Box<dyn ObjectStore>,
+    log_in: LogIn,
     pub(crate) location: CloudLocation,
     pub(crate) credentials: Credentials,
 }
@@ -45,10 +53,11 @@ impl Cloud {
         let mut config = credentials.options.clone();
         config.extend(settings.options.clone());
         let client = check_options(location.provider, &config)
+            .and_then(|()| name_bucket_in_endpoint(&mut config, &location.bucket))
             .and_then(|()| client_options(&mut config, settings))
             .map_err(SettingsError::of("bucket.options"))?;
         config.extend(credentials.config.clone());
-        let store = build(&location, config, client, settings.request_timeout).map_err(|error| {
+        let (store, log_in) = build(&location, config, client, settings).map_err(|error| {
             // A parser may quote the key.
             let cause = root_cause(&error);
             let cause = credentials.redact(cause.split('"').next().unwrap_or_default().to_owned());
@@ -56,6 +65,7 @@ impl Cloud {
         })?;
         Ok(Self {
             store,
+            log_in,
             location,
             credentials,
         })
@@ -69,7 +79,31 @@ impl Cloud {
         result.map_err(|error| classify(&self.credentials.redact(root_cause(&error))))
     }
 
+    /// A request would do this too, but its error would not tell the two services apart.
+    async fn log_in(&self) -> Result<(), BucketError> {
+        (self.log_in)().await.map_err(|error| {
+            let cause = self.credentials.redact(root_cause(&error));
+            let status = cause.split_once("status code: ").and_then(|(_, rest)| rest.get(..3));
+            let kind = match status {
+                Some("400" | "401" | "403") => FailureKind::Forbidden,
+                _ => FailureKind::Unavailable,
+            };
+            let cause = status.map_or_else(|| shortened(&cause), |status| format!("it responded {status}"));
+            let text = format!(
+                "the service that issues credentials failed ({cause}); check bucket.credentials, and the role \
+                 that they name"
+            );
+            BucketError::new(kind, text)
+        })
+    }
+
+    pub(crate) async fn copy(&self, from: String, to: String) -> Result<(), BucketError> {
+        self.log_in().await?;
+        self.checked(self.store.copy(&self.path(&from), &self.path(&to)).await)
+    }
+
     pub(crate) async fn put(&self, path: String, parts: Vec<Bytes>) -> Result<(), BucketError> {
+        self.log_in().await?;
         self.checked(
             self.store
                 .put(&self.path(&path), parts.into_iter().collect())
@@ -79,6 +113,7 @@ impl Cloud {
     }
 
     pub(crate) async fn get(&self, path: String) -> Result<Bytes, BucketError> {
+        self.log_in().await?;
         let found = self.checked(self.store.get(&self.path(&path)).await)?;
         check_whole(found.meta.size)?;
         self.checked(found.bytes().await)
@@ -90,6 +125,7 @@ impl Cloud {
         at: u64,
         sizes: Vec<u64>,
     ) -> Result<Vec<Bytes>, BucketError> {
+        self.log_in().await?;
         let range = at..at.saturating_add(sizes.iter().sum());
         let options = GetOptions {
             range: Some(range.clone().into()),
@@ -117,6 +153,7 @@ impl Cloud {
     }
 
     pub(crate) async fn compare(&self, path: String, mut expected: Comparison) -> Result<(), BucketError> {
+        self.log_in().await?;
         let mut body = self
             .checked(self.store.get(&self.path(&path)).await)?
             .into_stream();
@@ -127,7 +164,7 @@ impl Cloud {
     }
 
     pub(crate) fn list(self: Arc<Self>, folder: &str) -> Pages {
-        let found = self.store.list(Some(&self.path(folder)));
+        let (found, this) = (self.store.list(Some(&self.path(folder))), Arc::clone(&self));
         let item = move |found| {
             let found: ObjectMeta = self.checked(found)?;
             Ok(Item {
@@ -141,10 +178,14 @@ impl Cloud {
                 written_ms: found.last_modified.timestamp_millis(),
             })
         };
-        found.map(item).chunks(PAGE).map(Result::from_iter).boxed()
+        let pages = found.map(item).chunks(PAGE).map(Result::from_iter);
+        async move { this.log_in().await.map(|()| pages) }
+            .try_flatten_stream()
+            .boxed()
     }
 
     pub(crate) async fn folders(&self, parent: String) -> Result<Vec<String>, BucketError> {
+        self.log_in().await?;
         let found = self.checked(self.store.list_with_delimiter(Some(&self.path(&parent))).await)?;
         Ok(found
             .common_prefixes
@@ -155,21 +196,53 @@ impl Cloud {
     }
 
     pub(crate) async fn delete(&self, paths: Vec<String>) -> Result<(), BucketError> {
+        self.log_in().await?;
         let paths: Vec<_> = paths.iter().map(|path| self.path(path)).collect();
         let mut results = self.store.delete_stream(stream::iter(paths).map(Ok).boxed());
         while let Some(result) = results.next().await {
             let is_absent = matches!(result, Err(object_store::Error::NotFound { .. }));
             // Some stores report an absent key as an error within a successful response.
-            if let Err(error) = self.checked(result)
+            if let Err(mut error) = self.checked(result)
                 && error.kind != FailureKind::Missing
                 && !error.text.contains("NoSuchKey")
                 && (!is_absent || error.text.contains(NO_BUCKET))
             {
+                if self.location.provider == Provider::S3 && error.text.ends_with(OTHER_FAULT) {
+                    error.text +=
+                        ". If it cannot delete many objects at once, set disable_bulk_delete=true there";
+                }
                 return Err(error);
             }
         }
         Ok(())
     }
+}
+
+/// The library takes the endpoint of a virtual host as it is. Without the bucket's name there, the
+/// store would take the first folder of each path for the bucket.
+fn name_bucket_in_endpoint(config: &mut BTreeMap<String, String>, bucket: &str) -> Result<(), String> {
+    let is_virtual = config
+        .get("virtual_hosted_style_request")
+        .is_some_and(|flag| flag == "true");
+    let Some(endpoint) = config.get_mut("endpoint").filter(|_| is_virtual) else {
+        return Ok(());
+    };
+    let url = reqwest::Url::parse(endpoint).map_err(|error| error.to_string())?;
+    if url
+        .path_segments()
+        .into_iter()
+        .flatten()
+        .any(|part| part == bucket)
+    {
+        return Ok(());
+    }
+    let host = url
+        .domain()
+        .ok_or("virtual_hosted_style_request needs an endpoint with a host's name; remove it")?;
+    if !host.starts_with(&format!("{bucket}.")) {
+        *endpoint = endpoint.replacen("://", &format!("://{bucket}."), 1);
+    }
+    Ok(())
 }
 
 fn client_options(
@@ -196,12 +269,20 @@ fn build(
     location: &CloudLocation,
     config: BTreeMap<String, String>,
     client: ClientOptions,
-    retry_timeout: Duration,
-) -> object_store::Result<Box<dyn ObjectStore>> {
+    settings: &Settings,
+) -> object_store::Result<(Box<dyn ObjectStore>, LogIn)> {
     let retry = RetryConfig {
-        max_retries: RETRIES,
-        retry_timeout,
-        ..RetryConfig::default()
+        max_retries: if settings.is_patient {
+            PATIENT_RETRIES
+        } else {
+            RETRIES
+        },
+        retry_timeout: settings.request_timeout / if settings.is_patient { 2 } else { 1 },
+        backoff: BackoffConfig {
+            init_backoff: Duration::from_millis(if settings.is_patient { 500 } else { 100 }),
+            max_backoff: MAX_BACKOFF,
+            ..BackoffConfig::default()
+        },
     };
     macro_rules! finish {
         ($builder:expr, $endpoint:literal) => {{
@@ -214,7 +295,13 @@ fn build(
                 };
                 builder = builder.with_config(name.parse()?, value);
             }
-            Ok(Box::new(builder.build()?))
+            let store = builder.build()?;
+            let source = Arc::clone(store.credentials());
+            let log_in = move || {
+                let source = Arc::clone(&source);
+                async move { source.get_credential().await.map(drop) }.boxed()
+            };
+            Ok((Box::new(store), Box::new(log_in)))
         }};
     }
     let bucket = &location.bucket;
@@ -245,6 +332,7 @@ fn root_cause(mut error: &dyn Error) -> String {
     error.to_string()
 }
 
+const OTHER_FAULT: &str = "check the store and bucket.options";
 const NO_BUCKET: &str = "create the bucket, or correct bucket.url and the endpoint";
 
 /// Goes by the text, because the library keeps the type of a failed response private. Only a body's
@@ -279,7 +367,11 @@ fn classify(cause: &str) -> BucketError {
             FailureKind::Forbidden,
             "check bucket.credentials, and their rights to read, write, list and delete",
         ),
-        _ => (FailureKind::Unavailable, "check the store and bucket.options"),
+        ("400", _) if message.contains("Object Lock") => (
+            FailureKind::Unavailable,
+            "set the option checksum_algorithm=sha256",
+        ),
+        _ => (FailureKind::Unavailable, OTHER_FAULT),
     };
     let detail = if code.is_empty() {
         code

@@ -78,6 +78,28 @@ impl Directory {
         .await
     }
 
+    /// Makes a hard link if the file system has them. No object changes after its write.
+    pub(crate) async fn copy(&self, from: String, to: String) -> Result<(), BucketError> {
+        self.run(&self.writers, move |root| {
+            create_folders(root, INCOMING.as_ref())?;
+            let (from, draft) = (
+                root.join(from),
+                root.join(INCOMING).join(Uuid::new_v4().to_string()),
+            );
+            // A link has its file's age, so a draft would look abandoned.
+            let target = Path::new(&to);
+            let parent = target.parent().unwrap_or(target);
+            match create_folders(root, parent).and_then(|()| fs::hard_link(&from, root.join(target))) {
+                Err(error) if error.kind() != ErrorKind::AlreadyExists => {}
+                _ => return parent.ancestors().try_for_each(|folder| sync(&root.join(folder))),
+            }
+            let copied = fs::copy(from, &draft).and_then(|_| sync(&draft));
+            let result = copied.and_then(|()| publish(root, &draft, target));
+            result.inspect_err(|_| drop(fs::remove_file(&draft)))
+        })
+        .await
+    }
+
     pub(crate) async fn get(&self, path: String) -> Result<Bytes, BucketError> {
         self.run(&self.readers, move |root| {
             let path = root.join(path);

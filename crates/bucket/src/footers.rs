@@ -6,15 +6,19 @@ use std::sync::Arc;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, Shared};
 use parking_lot::Mutex;
-use tidelog_archive::objects::{BucketError, FailureKind};
+use tidelog_archive::objects::{BucketError, FailureKind, Folder, ObjectName};
 use tidelog_archive::segment::{Footer, Footers};
 use tidelog_types::TopicIdPartition;
-use tidelog_types::archive::SegmentRef;
+use tidelog_types::archive::{Extent, SegmentName, SegmentRef};
 
-use crate::store::{Store, closed};
+use crate::store::{Lane, Store, closed};
+use crate::transfer::Item;
 use crate::{names, segment};
 
 const MAX_DOWNLOADS: usize = 4096;
+const MAX_LOST: usize = 1024;
+/// Number of damaged segments in a row that the search for an intact one passes.
+const MAX_DAMAGED: usize = 64;
 /// Allowance for a footer's place in the maps.
 const OVERHEAD_BYTES: usize = 512;
 
@@ -35,6 +39,8 @@ struct State {
     by_use: BTreeMap<u64, Key>,
     size_bytes: usize,
     downloads: BTreeMap<Key, Shared<BoxFuture<'static, Outcome>>>,
+    /// The segment that was found before each lost one.
+    before_lost: BTreeMap<(TopicIdPartition, SegmentName), SegmentRef>,
 }
 
 impl State {
@@ -82,6 +88,32 @@ impl FooterCache {
         }
     }
 
+    /// Finds a footer by the trailer that ends its object.
+    async fn find_footer(&self, path: &str, size_bytes: u64) -> Result<Extent, BucketError> {
+        let damaged = || {
+            self.store
+                .damage(path, "the segment does not end with its footer".to_owned())
+        };
+        let last = |bytes: u64| async move {
+            let at = size_bytes.checked_sub(bytes).ok_or_else(damaged)?;
+            Ok::<_, BucketError>((
+                at,
+                self.store
+                    .read(Lane::Read, path, at, vec![bytes])
+                    .await?
+                    .remove(0),
+            ))
+        };
+        let (_, trailer) = last(segment::TRAILER_BYTES).await?;
+        let (at, footer) = last(segment::footer_bytes(&trailer).ok_or_else(damaged)?).await?;
+        let extent = Extent {
+            at,
+            size_bytes: footer.len() as u32,
+            crc: crc32c::crc32c(&footer),
+        };
+        segment::is_intact(&footer).then_some(extent).ok_or_else(damaged)
+    }
+
     /// Starts a download that outlives its callers.
     fn download(&self, key: Key) -> Shared<BoxFuture<'static, Outcome>> {
         let this = self.clone();
@@ -124,5 +156,46 @@ impl Footers for FooterCache {
         );
         self.keep((partition, at), Arc::clone(&footer));
         Ok(footer)
+    }
+
+    async fn before(
+        &self,
+        partition: TopicIdPartition,
+        lost: SegmentName,
+    ) -> Result<Option<SegmentRef>, BucketError> {
+        let known = self.state.lock().before_lost.get(&(partition, lost)).copied();
+        if let Some(known) = known
+            && self.footer(partition, known).await.is_ok()
+        {
+            return Ok(Some(known));
+        }
+        let mut earlier = Vec::new();
+        let mut visit = |item: Item| match names::parse(&item.path) {
+            Some(ObjectName::Segment(_, name))
+                if name.generation == lost.generation && name.end < lost.end =>
+            {
+                earlier.push((name, item.size_bytes));
+            }
+            _ => {}
+        };
+        let folder = names::folder(Folder::Partition(lost.cluster, partition));
+        self.store.list(&folder, &mut visit).await?;
+        earlier.sort_unstable();
+        for (name, size_bytes) in earlier.into_iter().rev().take(MAX_DAMAGED) {
+            let footer = match self
+                .find_footer(&names::segment(partition, name), size_bytes)
+                .await
+            {
+                Err(error) if error.kind.is_loss() => continue,
+                found => found?,
+            };
+            let (found, known) = (SegmentRef { name, footer }, &mut self.state.lock().before_lost);
+            if known.len() >= MAX_LOST {
+                known.pop_first();
+            }
+            known.insert((partition, lost), found);
+            return Ok(Some(found));
+        }
+        Ok(None)
     }
 }

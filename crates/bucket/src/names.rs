@@ -32,7 +32,19 @@ pub(crate) fn path(name: ObjectName) -> String {
             round,
             broker,
             random,
-        } => (Folder::Packs(cluster), format!("{round:020}-{broker}"), random),
+            edition,
+        } => {
+            let edition = if edition == 0 {
+                String::new()
+            } else {
+                format!("-{edition}")
+            };
+            (
+                Folder::Packs(cluster),
+                format!("{round:020}-{broker}{edition}"),
+                random,
+            )
+        }
         ObjectName::Point {
             cluster,
             round,
@@ -72,12 +84,14 @@ pub(crate) fn parse(text: &str) -> Option<ObjectName> {
             )
         }
         ["packs", stem] => {
-            let (round, broker) = stem.split_once('-')?;
+            let (round, rest) = stem.split_once('-')?;
+            let (broker, edition) = rest.split_once('-').unwrap_or((rest, "0"));
             ObjectName::Pack {
                 cluster,
                 round: round.parse().ok()?,
                 broker: BrokerId::new(broker.parse().ok()?)?,
                 random,
+                edition: edition.parse().ok()?,
             }
         }
         ["points", round] => ObjectName::Point {

@@ -13,6 +13,7 @@ use tidelog_types::{
 };
 
 const MAGIC: &[u8; 4] = b"SEG1";
+pub(crate) const TRAILER_BYTES: u64 = 12;
 /// Mean size below which a block's batches are joined. One copy costs less than many small writes.
 const SMALL_BATCH_BYTES: usize = 8 * 1024;
 
@@ -137,6 +138,18 @@ pub(crate) fn with_trailer(body: &[u8]) -> Bytes {
     ]
     .concat()
     .into()
+}
+
+/// Returns the size of a footer with its trailer, given that trailer.
+pub(crate) fn footer_bytes(trailer: &[u8]) -> Option<u64> {
+    let size = trailer.strip_suffix(MAGIC)?.first_chunk()?;
+    Some(u64::from(u32::from_be_bytes(*size)) + TRAILER_BYTES)
+}
+
+/// True if a footer matches the checksum in its trailer.
+pub(crate) fn is_intact(footer: &[u8]) -> bool {
+    let body = footer.split_last_chunk::<{ TRAILER_BYTES as usize }>();
+    body.is_some_and(|(body, _)| with_trailer(body) == footer)
 }
 
 pub(crate) fn decode_footer(bytes: Bytes) -> Result<Footer, String> {

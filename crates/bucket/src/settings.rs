@@ -24,6 +24,8 @@ pub struct Settings {
     pub key_file: Option<PathBuf>,
     /// The deadline of a request, including its retries.
     pub request_timeout: Duration,
+    /// True if a request is retried for half a minute. A restore has no other retries.
+    pub is_patient: bool,
 }
 
 /// An unusable setting. Its text has no secret.
@@ -82,6 +84,11 @@ const OPTIONS: &[(&str, Option<Provider>, Value)] = &[
     ("unsigned_payload", Some(Provider::S3), FLAG),
     ("disable_bulk_delete", Some(Provider::S3), FLAG),
     (
+        "checksum_algorithm",
+        Some(Provider::S3),
+        Value::Choice(&["sha256"]),
+    ),
+    (
         "server_side_encryption",
         Some(Provider::S3),
         Value::Choice(&["AES256", "aws:kms", "aws:kms:dsse"]),
@@ -103,6 +110,7 @@ impl Settings {
             memory_bytes: Self::DEFAULT_MEMORY_BYTES,
             key_file: None,
             request_timeout: Self::DEFAULT_REQUEST_TIMEOUT,
+            is_patient: false,
         }
     }
 

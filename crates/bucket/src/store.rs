@@ -32,16 +32,18 @@ pub(crate) enum Lane {
     Download,
     List,
     Delete,
+    Copy,
 }
 
 /// The operation of each lane, and its maximum number of requests in flight.
-const LANES: [(Operation, usize); 6] = [
+const LANES: [(Operation, usize); 7] = [
     (Operation::Write, 16),
     (Operation::Read, 16),
     (Operation::Read, 32),
     (Operation::Read, 64),
     (Operation::List, 8),
     (Operation::Delete, 4),
+    (Operation::Write, 32),
 ];
 
 #[derive(Clone)]
@@ -175,7 +177,7 @@ impl Store {
             .unwrap_or_else(|_| Err(closed()));
         let result = result.map_err(|mut cause| {
             // A store that loses what it has just acknowledged does not work.
-            if cause.kind.is_loss() && !matches!(lane, Lane::Read | Lane::Download) {
+            if cause.kind.is_loss() && !matches!(lane, Lane::Read | Lane::Download | Lane::Copy) {
                 cause.kind = FailureKind::Unavailable;
             }
             self.explain(operation, path, cause)
@@ -192,6 +194,11 @@ impl Store {
             call!(self.put(path.to_owned(), parts)),
         )
         .await
+    }
+
+    pub(crate) async fn copy(&self, path: &str, to: String) -> Result<(), BucketError> {
+        self.request(Lane::Copy, path, 0, call!(self.copy(path.to_owned(), to)))
+            .await
     }
 
     /// Fails unless the object consists of these parts.

@@ -84,11 +84,12 @@ fn sealed_fixture_needs_its_name_and_its_key() {
 
 #[test]
 fn names_keep_their_form_and_parse_back() {
-    let pack = ObjectName::Pack {
+    let pack = |edition| ObjectName::Pack {
         cluster: CLUSTER,
         round: 7,
         broker: BrokerId::new(2).unwrap(),
         random: 255,
+        edition,
     };
     let in_topic = format!(
         "topics/{}/3/00000000000000000004-00000000000000000008-0000000000000009",
@@ -96,7 +97,8 @@ fn names_keep_their_form_and_parse_back() {
     );
     for (name, path) in [
         (POINT, "points/00000000000000000007-0000000000000008"),
-        (pack, "packs/00000000000000000007-2-00000000000000ff"),
+        (pack(0), "packs/00000000000000000007-2-00000000000000ff"),
+        (pack(9), "packs/00000000000000000007-2-9-00000000000000ff"),
         (ObjectName::Segment(ID, example().name), &in_topic),
     ] {
         assert_eq!(names::parse(&format!("{CLUSTER}/{path}")), Some(name));
