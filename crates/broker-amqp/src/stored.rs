@@ -29,9 +29,8 @@ pub(crate) const RENEWAL_INTERVAL: Duration = Duration::from_secs(5);
 const PATIENCE: Duration = Duration::from_secs(20);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 const FETCH_BYTES: usize = 1024 * 1024;
-/// A time to live or a maximum length below these does not last through a successor's wait.
+/// A time to live below this does not last through a successor's wait.
 const SHORT_LIFETIME: Duration = Duration::from_mins(1);
-const SHORT_LENGTH: u64 = 1000;
 /// More acknowledgements at once are long work.
 const QUICK_ACKNOWLEDGEMENTS: usize = 2000;
 
@@ -118,7 +117,7 @@ pub(crate) async fn take_over(
         .wait_for(|state| *state == ConsumerState::Active)
         .await
         .is_ok();
-    if !is_active || would_drop_soon(queue, 0) {
+    if !is_active || may_drop_at_once(queue) {
         return;
     }
     let mut wait = LockWait::default();
@@ -128,7 +127,7 @@ pub(crate) async fn take_over(
         let is_over = match counts {
             Ok(counts) => {
                 counts.acquired == 0
-                    || would_drop_soon(queue, counts.available)
+                    || client.queues.expires_soon(queue).await.unwrap_or(false)
                     || wait.is_over(epoch, Instant::now())
             }
             // The consumer's first request reports a lasting error.
@@ -141,14 +140,11 @@ pub(crate) async fn take_over(
     }
 }
 
-/// True if a new single active consumer must go on at once, as in RabbitMQ, while so many messages
-/// wait.
-fn would_drop_soon(queue: &QueueImage, waiting: u64) -> bool {
+/// True if a new single active consumer must go on at once, as in RabbitMQ, because messages that
+/// arrive could be lost during its wait.
+fn may_drop_at_once(queue: &QueueImage) -> bool {
     let settings = &queue.settings;
-    settings.time_to_live.is_some_and(|time| time < SHORT_LIFETIME)
-        || settings
-            .max_length
-            .is_some_and(|most| (2 * waiting).max(SHORT_LENGTH) > most)
+    settings.time_to_live.is_some_and(|time| time < SHORT_LIFETIME) || settings.max_length.is_some()
 }
 
 /// Outlasts the locks that nobody renews. A new coordinator restarts them, so the time counts from

@@ -163,8 +163,8 @@ INTENDED = [
     Entry(
         "A new single active consumer waits up to 20 s for the messages that others "
         "still hold, which keeps the order. RabbitMQ goes on at once, and so does a queue "
-        "that would soon drop messages: one with a TTL below a minute, or with a length "
-        "limit that is below 1,000 or half used.",
+        "that would soon drop messages: one with a length limit, a TTL below a minute, "
+        "or a message that expires within 30 s.",
         succeeds_a_holder,
     ),
     Entry(

@@ -1,13 +1,16 @@
 //! Lets `retention.ms` wait for the queues that hold a topic. [`tidelog_share::holds`] has the
 //! rule.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 use tidelog_cluster::image::ClusterImage;
 use tidelog_share::holds::{Holds, holders};
 use tidelog_types::{LeaderEpoch, Offset, QueueId, TopicIdPartition};
 use tokio::sync::{mpsc, watch};
+use tokio::time::Instant;
 
 /// Maximum number of questions that wait to be asked. Further ones are left to the next check.
 const MAX_UNASKED: usize = 4096;
@@ -25,6 +28,8 @@ pub struct HoldQuestion {
 #[derive(Default)]
 pub(crate) struct RetentionHolds {
     pub(super) answers: Mutex<Holds>,
+    /// The leaderships without the queue that held them, each with the start of its wait.
+    bereft: Mutex<BTreeMap<TopicIdPartition, (LeaderEpoch, Instant)>>,
     /// The latest metadata, and the way to the coordinators. Unset on a broker without queues.
     queues: OnceLock<(watch::Receiver<Arc<ClusterImage>>, mpsc::Sender<HoldQuestion>)>,
 }
@@ -41,6 +46,25 @@ impl RetentionHolds {
         Some(Arc::clone(&self.queues.get()?.0.borrow()))
     }
 
+    /// True while the backlog of a deleted queue waits for a new one. That lasts for the topic's
+    /// `delete.delay.ms`, and begins again with each leadership, such as that of a restored topic.
+    fn awaits_queue(&self, image: &ClusterImage, partition: TopicIdPartition, epoch: LeaderEpoch) -> bool {
+        let Some(topic) = image
+            .topic(partition.topic_id)
+            .filter(|topic| topic.configs.was_held())
+        else {
+            return false;
+        };
+        let mut bereft = self.bereft.lock();
+        if bereft.get(&partition).is_none_or(|(known, _)| *known != epoch) {
+            if bereft.len().is_power_of_two() {
+                bereft.retain(|id, _| image.partition(*id).is_some());
+            }
+            bereft.insert(partition, (epoch, Instant::now()));
+        }
+        bereft[&partition].1.elapsed() < Duration::from_millis(topic.configs.delete_delay_ms().into())
+    }
+
     /// Returns the offset from which records must be kept. Without an answer it keeps all, and
     /// asks. The caller must delete before it unlocks `answers`.
     pub(super) fn lowest_needed(
@@ -55,8 +79,14 @@ impl RetentionHolds {
         };
         let queues = holders(&images.borrow(), partition.topic_id);
         if queues.is_empty() {
-            return Offset::MAX;
+            let image = Arc::clone(&images.borrow());
+            return if self.awaits_queue(&image, partition, epoch) {
+                Offset::ZERO
+            } else {
+                Offset::MAX
+            };
         }
+        self.bereft.lock().remove(&partition);
         answers.take(partition, epoch, &queues).unwrap_or_else(|| {
             let number = answers.ask(partition, epoch, queues.clone());
             let _ = questions.try_send(HoldQuestion {

@@ -265,7 +265,13 @@ impl Progress {
             partition,
         };
         let publish = |batch| leaders.publish_each(id, batch);
-        let (results, error) = publish_all(topic, &copies.iter().collect::<Vec<_>>(), publish).await;
+        let (results, error) = publish_all(
+            topic,
+            &copies.iter().collect::<Vec<_>>(),
+            leaders.now_ms(),
+            publish,
+        )
+        .await;
         for (copy, result) in copies.iter().zip(results) {
             match result {
                 Some(Ok(offset)) => self

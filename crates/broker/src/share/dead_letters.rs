@@ -18,7 +18,6 @@ use tidelog_types::{
 };
 
 use super::calls::QueueRecord;
-use crate::clock::machine_ms;
 
 /// Begins the name of every header that a copy gains.
 const PREFIX: &str = "__dlq.";
@@ -206,9 +205,14 @@ pub(super) fn copy_of(
 
 /// Adds a record to a batch for `topic`, with the present time. Returns false if the batch is full,
 /// and an error if the topic can never take the record.
-pub fn append(builder: &mut BatchBuilder, record: &QueueRecord, topic: &TopicImage) -> Result<bool, Refusal> {
+pub fn append(
+    builder: &mut BatchBuilder,
+    record: &QueueRecord,
+    topic: &TopicImage,
+    now_ms: i64,
+) -> Result<bool, Refusal> {
     check_key(record, topic)?;
-    let (new, max_bytes) = (record.with_time(machine_ms()), topic.configs.max_message_bytes());
+    let (new, max_bytes) = (record.with_time(now_ms), topic.configs.max_message_bytes());
     if !builder.would_fit(&new, max_bytes as usize) {
         return Ok(false);
     }
@@ -254,6 +258,7 @@ pub(crate) fn too_large(topic: &TopicImage) -> Refusal {
 pub async fn publish_all<F>(
     topic: &TopicImage,
     records: &[&QueueRecord],
+    now_ms: i64,
     publish: impl Fn(Batch) -> F,
 ) -> (Vec<Option<Result<Offset, Refusal>>>, Option<Refusal>)
 where
@@ -267,7 +272,7 @@ where
             .enumerate()
             .filter(|(_, result)| result.is_none())
         {
-            match append(&mut builder, records[index], topic) {
+            match append(&mut builder, records[index], topic, now_ms) {
                 Ok(true) => indexes.push(index),
                 Ok(false) => break,
                 Err(error) => *result = Some(Err(error)),
@@ -374,7 +379,7 @@ mod tests {
         let (small, zeros) = (record(vec![0; 10]), record(vec![0; 2_000_000]));
         let noise = record(rand::random_iter().take(1_100_000).collect());
         let mut builder = BatchBuilder::new(Compression::None);
-        let mut add = |record| append(&mut builder, record, &topic).map_err(|error| error.code);
+        let mut add = |record| append(&mut builder, record, &topic, 1).map_err(|error| error.code);
         assert_eq!(add(&noise), Err(ErrorCode::MessageTooLarge));
         assert_eq!([add(&zeros), add(&small)], [Ok(true), Ok(false)]);
         assert!(builder.build(None).unwrap().bytes().len() < 10_000);

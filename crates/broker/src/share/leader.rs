@@ -39,7 +39,7 @@ const LONG_READ: Duration = Duration::from_secs(1);
 type Source = (TopicIdPartition, ProducerId);
 
 pub(super) struct Leader {
-    replicas: Arc<ReplicaManager>,
+    pub(super) replicas: Arc<ReplicaManager>,
     metadata: Metadata,
     kept: Mutex<Shelf<OpenBatch>>,
     opener: Arc<Opener>,

@@ -31,6 +31,11 @@ pub struct PartitionLeaders {
 }
 
 impl PartitionLeaders {
+    /// Returns the cluster's time, in milliseconds since 1970.
+    pub(crate) fn now_ms(&self) -> i64 {
+        self.brokers.leader.replicas.clock().stamp_ms()
+    }
+
     pub(crate) async fn scan(&self, scan: Scan) -> Result<ScanResult, Refusal> {
         match self.call(scan.leader, Call::Scan(scan), MAX_SCAN_WAIT).await? {
             Answer::Scan(found) => Ok(found),

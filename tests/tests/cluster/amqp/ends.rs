@@ -14,6 +14,7 @@ use tidelog_tests::amqp::methods::{
 use tidelog_tests::amqp::{self, connect, stored_bodies};
 use tidelog_tests::cluster::{Cluster, READY};
 use tidelog_tests::program::{Program, stderr};
+use tidelog_tests::steps::backup::{count, run, send};
 use tidelog_tests::steps::queues::{self, TIMEOUT, run_all};
 use tidelog_tests::wait;
 
@@ -23,6 +24,10 @@ async fn no_confirmed_message_vanishes() -> Result<()> {
     run_all([
         ("an auto-delete queue", last_rejections(&cluster).boxed_local()),
         ("a late target", late_target(&cluster).boxed_local()),
+        ("a late exchange", late_exchange(&cluster).boxed_local()),
+        ("a target made anew", target_made_anew(&cluster).boxed_local()),
+        ("a deleted queue", deleted_queues_backlog(&cluster).boxed_local()),
+        ("another protocol's worker", other_worker(&cluster).boxed_local()),
         ("a missing target", missing_target(&cluster).boxed_local()),
         ("a burst", burst_within_prefetch(&cluster).boxed_local()),
         (
@@ -101,6 +106,80 @@ async fn last_rejections(cluster: &Cluster) -> Result<()> {
     until_gone(cluster, "events").await?;
     assert_eq!(connect(cluster, 1).await?.counts("failed").await?, (300, 0));
     Ok(())
+}
+
+/// The declared strategy takes effect with an exchange that the operator sets.
+async fn late_exchange(cluster: &Cluster) -> Result<()> {
+    let mut worker = connect(cluster, 1).await?;
+    let arguments = [
+        ("x-queue-type", "quorum".into()),
+        ("x-overflow", "reject-publish".into()),
+        ("x-dead-letter-strategy", "at-least-once".into()),
+    ];
+    worker.call(declare_with("policed", Durable, &arguments)).await?;
+    run(cluster, "exchange create policy --type fanout")?;
+    run(
+        cluster,
+        "queue alter policed -c errors.deadletterqueue.exchange=policy",
+    )?;
+    reject_one(&mut worker, "policed").await?;
+    worker
+        .call_all([declare("later", Durable), bind("later", "policy", "")])
+        .await?;
+    assert_eq!(worker.take("later").await?.text(), "dead");
+    Ok(())
+}
+
+async fn target_made_anew(cluster: &Cluster) -> Result<()> {
+    let mut worker = connect(cluster, 1).await?;
+    run(
+        cluster,
+        "queue create jobs -c errors.deadletterqueue.topic.name=jobs-letters",
+    )?;
+    run(cluster, "topic create jobs-letters")?;
+    reject_one(&mut worker, "jobs").await?;
+    wait::until("the letter", TIMEOUT, async || {
+        ensure!(count(cluster, "jobs-letters")? == 1);
+        Ok(())
+    })
+    .await?;
+    run(cluster, "queue create jobs-letters -t jobs-letters")?;
+    assert_eq!(worker.take("jobs-letters").await?.text(), "dead");
+    Ok(())
+}
+
+/// The backlog that a queue held waits for a new queue. An unheld topic shows that retention ran.
+async fn deleted_queues_backlog(cluster: &Cluster) -> Result<()> {
+    let mut worker = connect(cluster, 1).await?;
+    worker.call(declare("held", Durable)).await?;
+    run(cluster, "topic create unheld --partitions 1")?;
+    burst(&mut worker, "held", 20).await?;
+    run(cluster, "queue delete held --yes")?;
+    send(&queues::connect(cluster).await?, "unheld", 0..1).await?;
+    for topic in ["held", "unheld"] {
+        run(cluster, &format!("topic alter {topic} -c retention.ms=1000"))?;
+    }
+    wait::until("retention", TIMEOUT, async || {
+        ensure!(count(cluster, "unheld")? == 0);
+        Ok(())
+    })
+    .await?;
+    assert_eq!(count(cluster, "held")?, 20);
+    Ok(())
+}
+
+/// A queue that was declared later, and has no worker, shows that the time has passed.
+async fn other_worker(cluster: &Cluster) -> Result<()> {
+    let mut client = connect(cluster, 1).await?;
+    let expiring = |queue, ms| declare_with(queue, Durable, &[("x-expires", Value::Integer(ms))]);
+    client.call(expiring("worked", 4000)).await?;
+    burst(&mut client, "worked", 2).await?;
+    let worker = queues::connect(cluster).await?.queue("worked").build().await?;
+    let job = worker.recv().await?;
+    client.call(expiring("idle", 6000)).await?;
+    until_gone(cluster, "idle").await?;
+    job.accept().await?;
+    Ok(worker.recv().await?.accept().await?)
 }
 
 /// Letters outlast a deletion, a new declaration, and a target that is missing and then full.

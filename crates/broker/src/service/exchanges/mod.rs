@@ -105,18 +105,21 @@ impl ExchangeService {
             settings,
             stop: stop.clone(),
         };
+        let service = Self {
+            shared: Arc::new(shared),
+        };
+        let own = service.clone();
         tasks.spawn(async move {
             tokio::select! {
                 () = stop.cancelled() => {}
+                () = own.report_uses() => {}
                 () = presence.follow() => {}
                 () = spread.run() => {}
                 () = lease.run() => {}
                 () = backlog.run(&metadata, &presence) => {}
             }
         });
-        Self {
-            shared: Arc::new(shared),
-        }
+        service
     }
 
     /// Returns this broker's current time of service. Fails while it is fenced or cut off, and

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::join_all;
 use tidelog_cluster::configs::{DELETE_DELAY_MS, ERASE_ON_DELETE, MAX_MESSAGE_BYTES, RETENTION_MS};
 use tidelog_cluster::expiry::touch_interval;
 use tidelog_cluster::image::TopicImage;
@@ -20,6 +21,7 @@ use crate::service::{Caller, MAX_CHANGE_WAIT};
 
 /// Longest pause before a declaration is repeated. Each attempt may write a command.
 const MAX_RETRY: Duration = Duration::from_secs(1);
+const USE_INTERVAL: Duration = Duration::from_millis(100);
 /// Time for which a deletion waits for its count. A broken queue can still be deleted.
 const COUNT_WAIT: Duration = Duration::from_secs(3);
 
@@ -237,6 +239,16 @@ impl ExchangeService {
             .await?;
         shared.presence.note_touch(queue.id, now);
         Ok(())
+    }
+
+    /// Reports the uses by workers of other protocols. Never returns.
+    pub(super) async fn report_uses(&self) {
+        loop {
+            let used = self.shared.queues.used().await;
+            // A use that lasts is reported again, also after a failure.
+            join_all(used.iter().map(|queue| self.touch(queue))).await;
+            sleep(USE_INTERVAL).await;
+        }
     }
 
     /// Deletes a queue, if it exists, and returns the number of its available messages. Its own

@@ -19,7 +19,6 @@ use tidelog_types::{
 
 use super::plain::PlainRecords;
 use super::{LogService, Target, plain};
-use crate::clock::machine_ms;
 use crate::metrics::Metrics;
 use crate::partition::{
     Acks, AppendInfo, DiskUse, Produce, ProduceCompletion, ProduceOnce, ProduceStage, ProduceStages,
@@ -99,12 +98,12 @@ impl ProduceData {
         }
     }
 
-    fn into_batch(self, max_bytes: u32, is_in_transaction: bool) -> Result<Batch, Refusal> {
+    fn into_batch(self, max_bytes: u32, is_in_transaction: bool, now_ms: i64) -> Result<Batch, Refusal> {
         let records = match self {
             Self::Batch(bytes) => return Ok(Batch::from_producer(bytes, max_bytes)?),
             Self::Records(records) | Self::Once(records) => records,
         };
-        let batch = plain::build(&records, max_bytes, machine_ms())?;
+        let batch = plain::build(&records, max_bytes, now_ms)?;
         if is_in_transaction {
             return Ok(batch.stamped_in_transaction(records.producer.ok_or_else(without_producer)?));
         }
@@ -252,10 +251,15 @@ impl LogService {
                 if !target.topic.configs.message_id_window().is_zero() && records.has_ids());
         let (party, data) = (&caller.party(), produce.data);
         let is_built = !matches!(data, ProduceData::Batch(_));
-        let batch = if data.size_bytes() <= INLINE_BYTES {
-            data.into_batch(max_bytes, is_in_transaction)?
+        let now_ms = if is_built {
+            self.shared.replicas.clock().stamp_ms()
         } else {
-            let building = async move { data.into_batch(max_bytes, is_in_transaction) };
+            0
+        };
+        let batch = if data.size_bytes() <= INLINE_BYTES {
+            data.into_batch(max_bytes, is_in_transaction, now_ms)?
+        } else {
+            let building = async move { data.into_batch(max_bytes, is_in_transaction, now_ms) };
             self.resources().cpu.run(party, building).await?
         };
         let batch = if is_built {

@@ -22,7 +22,6 @@ use tokio::time::{Instant, sleep};
 
 use super::message::Destination;
 use super::publisher::Publisher;
-use crate::clock::machine_ms;
 use crate::service::Caller;
 use crate::share::calls::QueueRecord;
 use crate::share::dead_letters::{TRAIL_HEADER, passes_filter};
@@ -175,7 +174,7 @@ impl Letters {
             let text = format!("the record at offset {} has too many headers", record.offset);
             return Err(Refusal::new(ErrorCode::MessageTooLarge, text).with_advice("discard it"));
         }
-        let now_ms = machine_ms();
+        let now_ms = self.publisher.context().queues.now_ms();
         let letter = self.format.rewrite(queue, record, cause, now_ms);
         let route = self.publisher.route_letter(owner, exchange, &letter)?;
         let mut record = letter.record;

@@ -23,7 +23,6 @@ use super::courier::{self, Mail};
 use super::lanes::Lanes;
 use super::message::{Completion, Destination, Message, Room};
 use super::stored::{self, StoredCopy};
-use crate::clock::machine_ms;
 use crate::coordinator::Host;
 use crate::service::Caller;
 use crate::service::access::authorizer::Direction;
@@ -125,7 +124,7 @@ impl Publisher {
         {
             return Completion::ready(Verdict::Failed(full));
         }
-        prepare(&mut record);
+        prepare(&mut record, || self.0.context.queues.now_ms());
         let mut owners = BTreeMap::<_, Vec<_>>::new();
         for id in &route.memory {
             owners.entry(id.owner).or_default().push(id.token);
@@ -233,9 +232,9 @@ fn suspension(queue: &QueueImage, record: &QueueRecord) -> Verdict {
 
 /// Gives a record a time that a batch can hold, and keeps it from passing for a dead letter that a
 /// redrive would trust.
-fn prepare(record: &mut QueueRecord) {
+fn prepare(record: &mut QueueRecord, now_ms: impl FnOnce() -> i64) {
     let valid = record.timestamp_ms.filter(|at_ms| (0..i64::MAX).contains(at_ms));
-    record.timestamp_ms = Some(valid.unwrap_or_else(machine_ms));
+    record.timestamp_ms = Some(valid.unwrap_or_else(now_ms));
     for (name, _) in &mut record.headers {
         if name == ORIGIN_HEADER {
             COPIED_ORIGIN_HEADER.clone_into(name);
@@ -254,8 +253,8 @@ mod tests {
             headers: vec![(ORIGIN_HEADER.to_owned(), None)],
             ..QueueRecord::default()
         };
-        prepare(&mut record);
-        assert!(record.timestamp_ms > Some(0));
+        prepare(&mut record, || 5);
+        assert_eq!(record.timestamp_ms, Some(5));
         assert_eq!(record.headers[0].0, COPIED_ORIGIN_HEADER);
     }
 }

@@ -11,7 +11,7 @@ use tidelog_share::Receipt;
 use tidelog_share::command::{Acknowledgement, Outcome};
 use tidelog_share::limits::{MAX_ACKNOWLEDGEMENTS, MAX_DELAY, MAX_REASON_BYTES};
 use tidelog_types::{ErrorCode, GroupId, QueueId, Refusal};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::work::check_lock;
 use super::{Failures, QueueService, invalid, kept_topic};
@@ -47,6 +47,13 @@ impl QueueService {
         for (index, entry) in (0..).zip(entries) {
             match entry.and_then(|(id, one)| Ok((id, self.checked(caller, &image, (id, queue), one)?))) {
                 Ok((id, one)) => {
+                    if let Outcome::Renew { lock } = one.outcome
+                        && let Some(queue) = image.queues.get(&id).filter(|queue| queue.expires().is_some())
+                    {
+                        self.shared
+                            .uses
+                            .prolong(id, Instant::now() + lock.unwrap_or(queue.settings.lock));
+                    }
                     let (indexes, all) = by_queue.entry(id).or_default();
                     indexes.push(index);
                     all.push(one);

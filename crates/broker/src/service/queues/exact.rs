@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tidelog_cluster::queue::QueueImage;
 use tidelog_producer::backoff;
+use tidelog_share::limits::CREDIT_TERM;
 use tidelog_share::report::Counts;
 use tidelog_types::{GroupId, Refusal};
 use tokio::time::{Instant, sleep};
@@ -16,6 +17,7 @@ use crate::service::access::Operation;
 
 /// Time that scans get. The records that they do not reach count as available.
 const SCAN_WAIT: Duration = Duration::from_secs(4);
+const CONSUMER_POLL: Duration = Duration::from_millis(20);
 /// Pause between two looks for dead records that are on their way, and the number of looks.
 const LETTER_PAUSE: Duration = Duration::from_millis(10);
 const LETTER_LOOKS: usize = 5;
@@ -29,6 +31,11 @@ impl QueueService {
         self.counts_after_letters(&queue).await
     }
 
+    /// True if a record's time to live ends within half a minute.
+    pub async fn expires_soon(&self, queue: &QueueImage) -> Result<bool, Refusal> {
+        Ok(self.report(queue, PATIENCE).await?.expires_soon)
+    }
+
     /// Returns how many more records a queue of this maximum length takes.
     pub(in crate::service) async fn room(
         &self,
@@ -40,14 +47,18 @@ impl QueueService {
             return Ok(0);
         }
         let readable = self.scan_to_end(queue).await?;
-        let report = self.report(queue, PATIENCE).await?;
-        let counts = sum_of(&report, &readable);
-        let letters = if queue.settings.awaits_route {
-            counts.dead
-        } else {
-            0
-        };
-        Ok((max_length + report.room).saturating_sub(counts.available + letters))
+        let deadline = Instant::now() + CREDIT_TERM;
+        loop {
+            let report = self.report(queue, PATIENCE).await?;
+            let counts = sum_of(&report, &readable);
+            let letters = counts.dead * u64::from(queue.settings.awaits_route);
+            let room = (max_length + report.room).saturating_sub(counts.available + letters);
+            if !report.awaits_consumers || Instant::now() >= deadline {
+                return Ok(room);
+            }
+            // A refusal now would lose a dead letter that the next consumer has room for.
+            sleep(CONSUMER_POLL).await;
+        }
     }
 
     /// Also gives dead records a moment to reach their exchange. A client that misses a message

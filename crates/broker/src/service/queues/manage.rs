@@ -9,9 +9,13 @@ use tidelog_cluster::command::{AlterQueue, CreateQueue, ExtrasChange, NewExtras}
 use tidelog_cluster::configs::MAX_MESSAGE_BYTES;
 use tidelog_cluster::decide::queue_exists;
 use tidelog_cluster::image::{ClusterImage, MetadataIndex, TopicImage};
+use tidelog_cluster::level::SIXTH;
 use tidelog_cluster::proposal::{self, Proposal};
 use tidelog_cluster::queue::changes::{prepare, prepare_new};
-use tidelog_cluster::queue::configs::{DELIVERY_LIMIT, HEADERS, RETENTION_HOLD, SETTINGS, START, SUBJECTS};
+use tidelog_cluster::queue::configs::{
+    DEAD_LETTER_EXCHANGE, DEAD_LETTER_STRATEGY, DELIVERY_LIMIT, HEADERS, RETENTION_HOLD, SETTINGS, START,
+    SUBJECTS,
+};
 use tidelog_cluster::queue::{EndStep, MAX_QUEUE_TOPICS, QueueImage, QueueSettings};
 use tidelog_cluster::{TopicConfigs, level};
 use tidelog_share::{Reply, Request};
@@ -92,6 +96,23 @@ pub(super) fn authorize_settings(
     caller.authorize_dead_letters(configs.dead_letter_exchange.as_deref())?;
     let letters = configs.dead_letter_topic.as_ref();
     letters.map_or(Ok(()), |topic| caller.authorize(Operation::Write, topic))
+}
+
+/// Lets a new queue begin with the dead letters in its topics, unless it has another start.
+pub(super) fn start_at_letters(
+    image: &ClusterImage,
+    topics: &[Arc<TopicImage>],
+    configs: &mut BTreeMap<String, String>,
+) {
+    let has_unread_letters = |topic: &Arc<TopicImage>| {
+        image.dead_letter_sources(topic.name.as_str()).next().is_some()
+            && image.queues_of(topic.id).next().is_none()
+    };
+    if !topics.is_empty() && topics.iter().all(has_unread_letters) {
+        configs
+            .entry(START.to_owned())
+            .or_insert_with(|| "earliest".to_owned());
+    }
 }
 
 fn explain_hold(mut refusal: Refusal) -> Refusal {
@@ -176,6 +197,7 @@ impl QueueService {
             &topics[..]
         };
         let _starting = partitions.admit(caller, (creator, 0), added, deadline).await?;
+        start_at_letters(&image, &topics, &mut new.configs);
         let command = CreateQueue {
             queue_id: id,
             name: name.clone(),
@@ -413,6 +435,16 @@ impl QueueService {
         let deadline = Instant::now() + within;
         let (image, queue) = self.find(caller, Operation::AlterConfigs, name)?;
         let topics: Vec<_> = topics_of(&image, &queue).cloned().collect();
+        if changes.set.contains_key(DEAD_LETTER_EXCHANGE)
+            && image.feature_level >= SIXTH
+            && queue.settings.dead_letter_exchange.is_none()
+            && let Some(strategy) = queue.declaration().and_then(|one| one.dead_letter_strategy())
+        {
+            changes
+                .set
+                .entry(DEAD_LETTER_STRATEGY.to_owned())
+                .or_insert_with(|| strategy.to_owned());
+        }
         let settings = prepare(&queue, &mut changes.set, &mut changes.remove)?;
         let set = QueueSettings::validated(&changes.set)?;
         let authorize = || authorize_settings(caller, name, &topics, &set);

@@ -45,6 +45,7 @@ pub mod send;
 mod share_groups;
 mod space;
 pub mod sqs_id;
+mod uses;
 mod warnings;
 pub mod with_topic;
 pub mod work;
@@ -118,6 +119,7 @@ struct Shared {
     /// The timestamps of partitions' oldest open records, and when they were read.
     oldest: Mutex<HashMap<Place, (Instant, Option<i64>)>>,
     readers: Mutex<HashMap<TopicId, ReaderLookup>>,
+    uses: uses::Uses,
 }
 
 /// The time of the question whether a dead-letter topic has a reader, and its answer.
@@ -146,6 +148,7 @@ impl QueueService {
             metrics,
             oldest: Mutex::default(),
             readers: Mutex::default(),
+            uses: uses::Uses::default(),
         };
         Self {
             shared: Arc::new(shared),

@@ -9,10 +9,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use futures::future::try_join_all;
 use tidelog_cluster::image::ClusterImage;
 use tidelog_cluster::queue::QueueImage;
-use tidelog_share::moves::{ReturningLetter, prefer_copies};
 use tidelog_types::{GroupId, Refusal};
 
-use super::originals::Original;
 use super::send::IdCheck;
 use super::send::topic_for_sends;
 use super::{Origin, QueueRecord, QueueService, authorize_topics, invalid};
@@ -132,23 +130,11 @@ impl MoveStep<'_> {
         }
         self.authorize_reopening(image, queue)?;
         let mut originals = self.service.originals(self.caller, image, &letters).await?;
-        let returning: Vec<_> = originals
-            .iter()
-            .map(|original| self.letter_of(original))
-            .collect();
         let copies_others =
             originals.len() < letters.len() || self.has_copied_in_order.load(Ordering::Relaxed);
-        let copies = prefer_copies(&queue.settings, &returning, copies_others);
-        if copies.contains(&true) {
-            match self.service.check_copy(self.caller, image, queue).await {
-                Ok(()) => {
-                    let mut copies = copies.into_iter();
-                    originals.retain(|_| copies.next() == Some(false));
-                }
-                Err(error) if error.code.is_retriable() => return Err(error),
-                Err(_) => {}
-            }
-        }
+        self.service
+            .keep_lasting(self.caller, (image, queue), &mut originals, copies_others)
+            .await?;
         let mut done = self.service.reopen(queue.id, &originals).await?;
         let rest: Vec<_> = (0..letters.len()).filter(|index| !done.contains(index)).collect();
         let lookups: Vec<_> = rest
@@ -181,16 +167,6 @@ impl MoveStep<'_> {
             image,
             queue,
         )
-    }
-
-    fn letter_of(&self, original: &Original<'_>) -> ReturningLetter {
-        let topic = self.image.topic(original.origin.place.partition.topic_id);
-        let now_ms = self.service.now_ms();
-        ReturningLetter {
-            has_content: original.origin.has_content,
-            age_ms: now_ms.saturating_sub(original.timestamp_ms.unwrap_or(0)),
-            retention_ms: topic.and_then(|topic| topic.configs.retention_ms()),
-        }
     }
 }
 

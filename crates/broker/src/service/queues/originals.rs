@@ -7,6 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tidelog_cluster::image::ClusterImage;
+use tidelog_cluster::queue::QueueImage;
+use tidelog_share::moves::{ReturningLetter, prefer_copies};
 use tidelog_share::record::Disposition;
 use tidelog_share::report::Phase;
 use tidelog_share::{Reply, Request};
@@ -63,6 +65,42 @@ impl QueueService {
                 })
             });
         Ok(found.collect())
+    }
+
+    /// Leaves out the originals that retention would soon take. Returns the indexes of those whose
+    /// letters the caller may copy instead, because the copies reach no other reader.
+    pub(super) async fn keep_lasting(
+        &self,
+        caller: &Caller,
+        (image, queue): (&ClusterImage, &QueueImage),
+        originals: &mut Vec<Original<'_>>,
+        copies_others: bool,
+    ) -> Result<BTreeSet<usize>, Refusal> {
+        let letter_of = |original: &Original<'_>| {
+            let topic = image.topic(original.origin.place.partition.topic_id);
+            ReturningLetter {
+                has_content: original.origin.has_content,
+                age_ms: self.now_ms().saturating_sub(original.timestamp_ms.unwrap_or(0)),
+                retention_ms: topic.and_then(|topic| topic.configs.kept_ms()),
+            }
+        };
+        let letters: Vec<_> = originals.iter().map(letter_of).collect();
+        let preferred = prefer_copies(&queue.settings, &letters, copies_others).into_iter();
+        let mut copies: BTreeSet<_> = preferred
+            .zip(&*originals)
+            .filter(|(is_copy, _)| *is_copy)
+            .map(|(_, one)| one.index)
+            .collect();
+        if !copies.is_empty() {
+            match self.check_copy(caller, image, queue).await {
+                Ok(()) => {}
+                Err(error) if error.code.is_retriable() => return Err(error),
+                Err(_) => copies.clear(),
+            }
+        }
+        originals
+            .retain(|one| !copies.contains(&one.index) && !letter_of(one).is_about_to_go(&queue.settings));
+        Ok(copies)
     }
 
     /// True if a dead letter is a second copy of a record that a worker has accepted since. It must

@@ -208,7 +208,7 @@ impl Run<'_> {
         if self.request.action == DeadAction::Discard {
             return Ok(letters.len() as u64);
         }
-        let mut present = self.originals(letters).await?;
+        let (mut present, copies) = self.originals(letters).await?;
         let report = self.service.report(self.queue, PATIENCE).await?;
         let starts: BTreeMap<_, _> = report
             .partitions
@@ -221,7 +221,9 @@ impl Run<'_> {
                 .is_some_and(|start| *start <= origin.offset)
         });
         let can_return = |(index, letter): &(usize, &Letter)| {
-            present.iter().any(|one| one.index == *index) || self.may_republish(letter)
+            present.iter().any(|one| one.index == *index)
+                || copies.contains(index)
+                || self.may_republish(letter)
         };
         Ok(letters.iter().enumerate().filter(can_return).count() as u64)
     }
@@ -294,28 +296,37 @@ impl Run<'_> {
     /// Acts on dead letters that the step holds, and returns the offsets of those to accept.
     async fn finish(&self, letters: &[Letter]) -> Result<BTreeSet<Offset>, Refusal> {
         let mut done = BTreeSet::new();
-        let back = match self.request.action {
-            DeadAction::Discard => (0..letters.len()).collect(),
+        let (back, copies) = match self.request.action {
+            DeadAction::Discard => ((0..letters.len()).collect(), BTreeSet::new()),
             DeadAction::Redrive => {
-                self.service
-                    .reopen(self.queue.id, &self.originals(letters).await?)
-                    .await?
+                let (originals, copies) = self.originals(letters).await?;
+                (self.service.reopen(self.queue.id, &originals).await?, copies)
             }
         };
         for (index, letter) in letters.iter().enumerate() {
-            if back.contains(&index) || (self.may_republish(letter) && self.republish(letter).await?) {
+            let may_copy = copies.contains(&index) || self.may_republish(letter);
+            if back.contains(&index) || (may_copy && self.republish(letter).await?) {
                 done.insert(letter.report.offset);
             }
         }
         Ok(done)
     }
 
-    async fn originals<'a>(&self, letters: &'a [Letter]) -> Result<Vec<Original<'a>>, Refusal> {
+    /// Returns the originals to open again, and the indexes of the letters to copy instead.
+    async fn originals<'a>(
+        &self,
+        letters: &'a [Letter],
+    ) -> Result<(Vec<Original<'a>>, BTreeSet<usize>), Refusal> {
         let letters: Vec<_> = letters
             .iter()
             .map(|letter| (&letter.origin, &letter.preview))
             .collect();
-        self.service.originals(self.caller, self.image, &letters).await
+        let (service, caller) = (self.service, self.caller);
+        let mut originals = service.originals(caller, self.image, &letters).await?;
+        let copies = service
+            .keep_lasting(caller, (self.image, self.queue), &mut originals, false)
+            .await?;
+        Ok((originals, copies))
     }
 
     /// On a compacted topic, the copy would replace a newer value of its key, or undo a deletion.
@@ -356,7 +367,8 @@ impl Run<'_> {
             meter.admit_produce(record.content_bytes(), false).await;
         }
         let publish = |batch| leaders.publish_each(to, batch);
-        let (results, error) = dead_letters::publish_all(topic, &[&record], publish).await;
+        let (results, error) =
+            dead_letters::publish_all(topic, &[&record], self.service.now_ms(), publish).await;
         // A record that the topic cannot take stays a dead letter, and holds up no other.
         error.map_or(Ok(matches!(results[..], [Some(Ok(_))])), Err)
     }

@@ -165,7 +165,7 @@ impl QueueService {
         };
         let (indexes, records): (Vec<_>, Vec<_>) = records.iter().copied().unzip();
         let publish = |batch| self.publish(id, batch, deduplicates);
-        let (results, error) = dead_letters::publish_all(topic, &records, publish).await;
+        let (results, error) = dead_letters::publish_all(topic, &records, self.now_ms(), publish).await;
         // Later records must not overtake those that failed.
         let results = results
             .into_iter()

@@ -18,7 +18,7 @@ use tidelog_types::{ErrorCode, GroupId, QueueId, Refusal, TopicName};
 use tokio::time::{Instant, timeout};
 use uuid::Uuid;
 
-use super::manage::{NewQueue, TopicNeeds, authorize_settings, own_dead_letters};
+use super::manage::{NewQueue, TopicNeeds, authorize_settings, own_dead_letters, start_at_letters};
 use super::{QueueService, invalid, topics_of};
 use crate::service::access::Operation;
 use crate::service::change::change;
@@ -176,6 +176,7 @@ impl QueueService {
             if is_declared {
                 check_uncompacted(topic)?;
             }
+            start_at_letters(&image, topics, &mut configs);
         } else {
             // A send may reach the topic before the queue has stored its start.
             configs.insert(START.to_owned(), "earliest".to_owned());

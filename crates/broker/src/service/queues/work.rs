@@ -161,7 +161,7 @@ impl QueueService {
             };
             let is_last = Instant::now() >= deadline;
             // A repetition keeps its grant, so a new coordinator returns the same message (W9).
-            match worker.attempt(demand).await {
+            match worker.take(demand).await {
                 Ok((delivery, true)) if delivery.messages.is_empty() && !is_last => {}
                 Ok((delivery, _)) => return Ok((delivery, counts.available.saturating_sub(1))),
                 Err(error) if error.code.is_retriable() && !is_last => sleep(RETRY_PAUSE).await,
@@ -327,7 +327,24 @@ impl Worker {
     }
 
     /// Also returns whether the coordinator granted any offset.
-    async fn attempt(&mut self, mut demand: Demand) -> Result<(Delivery, bool), Refusal> {
+    async fn attempt(&mut self, demand: Demand) -> Result<(Delivery, bool), Refusal> {
+        // AMQP reports its uses itself, by RabbitMQ's rules.
+        let is_amqp = self.session.credit.is_some_and(|credit| credit.is_amqp);
+        let queue = self.service.image().queues.get(&self.queue.0).cloned();
+        let Some(queue) = queue.filter(|queue| queue.expires().is_some() && !is_amqp) else {
+            return self.take(demand).await;
+        };
+        self.authorize(None)?;
+        self.service
+            .shared
+            .uses
+            .note(&queue, Instant::now() + demand.wait);
+        let (delivery, was_granted) = self.take(demand).await?;
+        self.service.shared.uses.note(&queue, delivery.locked_until);
+        Ok((delivery, was_granted))
+    }
+
+    async fn take(&mut self, mut demand: Demand) -> Result<(Delivery, bool), Refusal> {
         let only = demand.only.as_ref();
         let only: Option<Vec<_>> = only.map(|all| all.iter().map(|(one, _)| one.topic_id).collect());
         let image = self.authorize(only.as_deref())?;

@@ -3,7 +3,7 @@
 use anyhow::Result;
 use clap::Args;
 use serde::Serialize;
-use tidelog_client::{Admin, ErrorCode, QueueId};
+use tidelog_client::{Admin, ErrorCode, QueueDetails, QueueId};
 use tidelog_types::setting::queue::START;
 
 use super::options::OptionFlags;
@@ -54,14 +54,20 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
         Err(error) => (existing(&admin, flags, error).await?, false),
     };
     let name = &flags.name;
-    let is_from_now = !(options.to_configs()).is_ok_and(|all| all.contains_key(START));
+    // The cluster starts a queue on a topic of dead letters at its beginning.
+    let details = admin.queue_details(name).await.ok();
+    let has_start = |queue: &QueueDetails| {
+        queue
+            .description
+            .configs
+            .iter()
+            .any(|one| one.name == START && !one.is_default)
+    };
+    let is_from_now = details.as_ref().is_some_and(|queue| !has_start(queue));
     let (topics, has_own_topic) = match flags.topic.as_slice() {
         [] => (
             format!("topic {name}"),
-            admin
-                .queue_details(name)
-                .await
-                .is_ok_and(|queue| queue.has_own_topic),
+            details.is_some_and(|queue| queue.has_own_topic),
         ),
         topics => (several("topic", topics), false),
     };
