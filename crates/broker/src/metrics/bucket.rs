@@ -21,6 +21,14 @@ pub(crate) fn expose_bucket(report: &BucketReport, requests: &[RequestCount]) ->
             report.point_age.map(|age| age.as_secs()),
         ),
         (
+            "history_seconds",
+            "Time between the oldest restore point and the newest",
+            report
+                .point_ms
+                .zip(report.oldest_point_ms)
+                .map(|(newest, oldest)| newest.abs_diff(oldest) / 1000),
+        ),
+        (
             "stored_bytes",
             "Size of the cluster's records in the bucket",
             Some(report.stored_bytes),

@@ -209,8 +209,9 @@ impl Partition {
         if let Some(bucket) = self.context.bucket.get() {
             bucket.note_loss(self.id(), from, &error);
         }
-        self.cold_refusal(from, error)
-            .with_advice("if this lasts, trim the partition past them")
+        self.cold_refusal(from, error).with_advice(
+            "if this lasts, read on behind them. A trim past them also deletes all earlier records",
+        )
     }
 
     pub(super) fn slow_download(&self, from: Offset) -> Refusal {
@@ -230,7 +231,7 @@ impl Partition {
         };
         self.cold_refusal(from, cause)
             .with_advice(if error.kind.is_loss() {
-                "put the object back, or trim the partition past its records"
+                "put the object back, or read on behind its records. A trim past them also deletes all earlier ones"
             } else {
                 "retry later"
             })

@@ -2,14 +2,13 @@
 
 use std::ops::Range;
 use std::sync::Arc;
-use std::time::Duration;
 
 use tidelog_archive::tier::Change;
 use tidelog_fair::Party;
 use tidelog_log::{LogStore, ResetLog, StoreError, Truncate};
 use tidelog_record::BatchView;
 use tidelog_replica::link::LinkWork;
-use tidelog_replica::{Effect, IsrProposal, LostProduces, ProducerTable};
+use tidelog_replica::{Effect, IsrProposal, LostProduces, ProducerScan};
 use tidelog_types::{BrokerId, LocalPartition, Offset, ProducerState};
 
 use super::context::{Role, RoleChange};
@@ -232,31 +231,23 @@ fn scan(
     offsets: Range<Offset>,
     mut local_start: impl FnMut() -> Offset,
 ) -> Result<Vec<ProducerState>, StoreError> {
-    let mut table = ProducerTable::default();
-    let (mut next, until) = (offsets.start, offsets.end);
-    while next < until {
-        let read = store.read(partition, next, until, SCAN_BYTES)?;
-        let start = local_start();
-        if start > next {
-            // R33: the read may have skipped evicted batches, which outdate the states so far.
-            (table, next) = (ProducerTable::default(), start);
-            continue;
-        }
-        if read.batches.is_empty() {
-            break;
-        }
-        for bytes in &read.batches {
-            let view = BatchView::new(bytes).map_err(|error| StoreError::Corrupt {
+    let mut scan = ProducerScan::new(offsets);
+    while let Some(wanted) = scan.wanted() {
+        let read = store.read(partition, wanted.start, wanted.end, SCAN_BYTES)?;
+        let infos = read
+            .batches
+            .iter()
+            .map(|bytes| BatchView::new(bytes).map(|view| view.info()));
+        let infos = infos
+            .collect::<Result<Vec<_>, _>>()
+            .map_err(|error| StoreError::Corrupt {
                 partition,
-                offset: next,
+                offset: wanted.start,
                 what: error.to_string(),
             })?;
-            table.replay(&view.info(), Duration::ZERO);
-        }
-        table.committed(read.next);
-        next = read.next;
+        scan.took(&infos, local_start());
     }
-    Ok(table.states())
+    Ok(scan.states())
 }
 
 #[cfg(test)]

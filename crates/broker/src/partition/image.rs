@@ -29,6 +29,7 @@ impl ReplicaManager {
     /// Does nothing until this broker is registered ([`ReplicaManager::registered`]).
     pub fn apply_image(&self, image: &Arc<ClusterImage>) -> Result<(), StoreError> {
         let mut applied = self.applied.lock();
+        self.rest_retention(image.bucket.retention_rests);
         let exists = |id| self.partition(id).is_some();
         let Some(plan) = applied.plan(image, self.context.local, self.broker_epoch(), exists) else {
             // No replica needs to change. Still notify the watchers, because the broker's session

@@ -41,6 +41,7 @@
 //! - `retention`, `retention_schedule`: delete the oldest records of logs that exceed their
 //!   retention
 //! - `points`, `cuts`: the calls and the state of restore points
+//! - `refill`: fills a replica from a restore point
 //! - `holds`: lets retention wait for queues
 //! - `compaction`: removes records that newer records have superseded
 //! - `tier`, `tier_state`: upload old records to the bucket, and evict them
@@ -78,6 +79,7 @@ mod producers;
 mod purged_index;
 mod readers;
 mod reads;
+mod refill;
 mod repair;
 mod repair_state;
 mod retention;
@@ -110,8 +112,9 @@ pub use offsets::{OffsetQuery, QueriedOffset};
 pub use partition::Partition;
 pub use produce::{AppendInfo, AppendPermit, Produce, ProduceCompletion};
 pub use purged_index::PurgedIndex;
+pub(crate) use refill::{Refill, RefillError};
 pub use repair::RepairCounts;
-pub use retention_schedule::DeletedBytes;
+pub use retention_schedule::{DeletedBytes, Spared};
 pub use scrub::ScrubPace;
 pub use stage_times::{ProduceStage, ProduceStages};
 pub use state::{Acks, FollowerWaker};

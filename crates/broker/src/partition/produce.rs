@@ -161,6 +161,11 @@ impl Partition {
             return Err(Refusal::new(ErrorCode::DiskFull, message)
                 .with_advice("enlarge the disk, or permanently delete topics"));
         }
+        if produce.purpose == DiskUse::Produce && self.context.points.gate.is_replaced() {
+            let message = "another cluster was restored from this one's bucket, so this one takes no writes";
+            return Err(Refusal::new(ErrorCode::StorageError, message)
+                .with_advice("use the new cluster, or see `tidelog bucket status` to keep this one"));
+        }
         let now = self.context.now();
         let appended = state.replica_mut().append(&request, now)?;
         let log_start = state.replica().log().log_start();

@@ -10,15 +10,16 @@
 //!    bandwidth for reads and writes. The pause is skipped while produce requests are refused for
 //!    lack of space.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tidelog_archive::tier::{Change, DiskState};
 use tidelog_cluster::image::{ClusterImage, TopicImage};
 use tidelog_replica::Progress;
 use tidelog_replica::retention::{
-    ExpiredRange, INTERVALS_PER_CHECK, Moment, NextCheck, Plan, Policy, plan_with_hold,
+    Check, ExpiredRange, INTERVALS_PER_CHECK, Moment, NextCheck, Plan, Policy, Starts, plan_with_hold,
 };
 use tidelog_types::advice::Explanation;
 use tidelog_types::{ErrorCode, LogIntervals, Offset, Refusal, TopicIdPartition};
@@ -30,7 +31,7 @@ use super::context::DiskUse;
 use super::holds::HoldQuestion;
 use super::manager::ReplicaManager;
 use super::partition::Partition;
-use super::retention_schedule::DeletedBytes;
+use super::retention_schedule::{DeletedBytes, Spared};
 use crate::clock::WallClock;
 use crate::ticks;
 
@@ -43,6 +44,8 @@ const ROUND_CHECKS: usize = 1000;
 const ROUND_PAUSE: Duration = Duration::from_secs(10);
 /// Delay before retrying a log that could not be read or trimmed, in milliseconds.
 const RETRY_MS: i64 = 10_000;
+/// Further delay of the next check while retention rests, in milliseconds.
+const REST_MS: i64 = 50_000;
 /// Minimum interval between log lines about deletions.
 const LOG_INTERVAL: Duration = Duration::from_mins(1);
 
@@ -169,16 +172,35 @@ impl ReplicaManager {
         self.context.retention.deleted()
     }
 
+    /// Returns what the logs that this broker leads would lose, if retention did not rest.
+    pub(crate) fn spared(&self) -> BTreeMap<TopicIdPartition, Spared> {
+        let mut all = self.context.retention.spared.lock().clone();
+        all.retain(|id, _| self.partition(*id).is_some_and(|own| own.progress().is_some()));
+        all
+    }
+
+    pub(super) fn rest_retention(&self, rests: bool) {
+        let retention = &self.context.retention;
+        if retention.rests.swap(rests, Ordering::Relaxed) && !rests {
+            let spared = std::mem::take(&mut *retention.spared.lock());
+            for id in spared.into_keys() {
+                retention.schedule.lock().soon(id);
+                self.context.tier.note(id, Change::State);
+            }
+        }
+    }
+
     /// Schedules the logs of topics whose retention settings have changed.
     pub(super) fn note_retention(&self, before: Option<&ClusterImage>, image: &ClusterImage) {
         // Nothing to do for the first image: every partition that this broker leads was already
         // scheduled when the broker became its leader.
         let Some(before) = before else { return };
         let topics = image.topics_with_changed_retention(before);
-        let mut schedule = self.context.retention.schedule.lock();
+        let retention = &self.context.retention;
         for (id, registration) in topics.flat_map(|topic| topic.iter()) {
+            retention.spared.lock().remove(&id);
             if registration.leader == Some(self.context.local) {
-                schedule.soon(id);
+                retention.schedule.lock().soon(id);
             }
         }
     }
@@ -195,34 +217,26 @@ impl ReplicaManager {
 impl Partition {
     /// Deletes the data that has expired at `moment` if this broker leads the log. Blocks.
     fn apply_retention(self: &Arc<Self>, policy: Policy, moment: Moment) -> Result<Plan, Refusal> {
-        let nothing = |next| Plan { expired: None, next };
-        // Read the high watermark before reading the append times from the store, so that the
-        // append times cover every committed record.
-        let Some(bounds) = self.state.lock().replica().expires() else {
-            return Ok(nothing(None));
+        let begun = Check::begin(self.state.lock().replica(), policy, moment);
+        let check = match begun {
+            Ok(check) => check,
+            Err(next) => return Ok(Plan { expired: None, next }),
         };
-        if policy == Policy::default() {
-            return Ok(nothing(Some(NextCheck::NEVER)));
-        }
-        if bounds.offsets.log_start == bounds.offsets.high_watermark {
-            return Ok(nothing(None));
-        }
-        if self.state.lock().replica().raised_start() > Some(bounds.offsets.log_start) {
-            // The store keeps the last check's records until the metadata has that start.
-            return Ok(nothing(Some(NextCheck::after(moment))));
-        }
-        match self.intervals_from(bounds.offsets.log_start)? {
-            Some(log) => self.expire(bounds, &log, (policy, moment)),
-            None => Ok(nothing(Some(NextCheck::after(moment)))),
-        }
+        let log = self.intervals()?;
+        let starts = Starts::of(self.state.lock().replica());
+        check.finish(starts, &log, |bounds, rule| self.expire(bounds, &log, rule))
+    }
+
+    /// Returns the oldest intervals. Blocks.
+    fn intervals(&self) -> Result<LogIntervals, Refusal> {
+        let log = self.context.store.intervals(self.local, INTERVALS_PER_CHECK);
+        log.map_err(|error| Refusal::explained(ErrorCode::StorageError, Explanation::of(&error)))
     }
 
     /// Returns the oldest intervals, or `None` if the local start has moved (R33). Ages and sizes
     /// would then leave out records that a deletion takes with it. Blocks.
     pub(super) fn intervals_from(&self, local_start: Offset) -> Result<Option<LogIntervals>, Refusal> {
-        let log = self.context.store.intervals(self.local, INTERVALS_PER_CHECK);
-        let log =
-            log.map_err(|error| Refusal::explained(ErrorCode::StorageError, Explanation::of(&error)))?;
+        let log = self.intervals()?;
         Ok((self.tiers().local_start == local_start).then_some(log))
     }
 
@@ -238,6 +252,17 @@ impl Partition {
         let hold = |until| holds.lowest_needed(&mut answers, self.id(), bounds.leader_epoch, until);
         let plan = plan_with_hold(log, bounds.offsets, policy, moment, hold);
         if let Some(expired) = plan.expired {
+            let retention = &self.context.retention;
+            if retention.rests.load(Ordering::Relaxed) {
+                let found = Spared {
+                    records: expired.log_start.distance_from(bounds.offsets.log_start),
+                    size_bytes: expired.size_bytes,
+                };
+                let mut all = retention.spared.lock();
+                let known = all.entry(self.id()).or_default();
+                *known = found.max(*known);
+                return Ok(retry_later(moment.now_ms + REST_MS));
+            }
             if !self.context.hooks.may_delete(self.id(), bounds.leader_epoch) {
                 return Ok(Plan {
                     expired: None,

@@ -1,6 +1,7 @@
 //! The retention schedule and the counters of deleted bytes.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use tidelog_replica::retention::{ExpiredRange, Moment, Reason, RetentionSchedule};
@@ -13,9 +14,20 @@ use super::holds::RetentionHolds;
 pub(crate) struct Retention {
     pub(crate) schedule: Mutex<RetentionSchedule>,
     pub(crate) holds: RetentionHolds,
+    /// True from a restore until an operator resumes retention.
+    pub(super) rests: AtomicBool,
+    /// The least that each log would lose meanwhile.
+    pub(super) spared: Mutex<BTreeMap<TopicIdPartition, Spared>>,
     by_time_bytes: AtomicU64,
     by_size_bytes: AtomicU64,
     early_bytes: AtomicU64,
+}
+
+/// Records that retention would delete if it did not rest.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+pub struct Spared {
+    pub records: u64,
+    pub size_bytes: u64,
 }
 
 /// Bytes that retention has deleted since the broker started, by reason.

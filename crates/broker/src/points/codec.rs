@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message as _;
+use tidelog_archive::points::history::{Erasure, History, Kept};
 use tidelog_archive::points::{Notice, Pack, PackName, Piece, Point, Revision, Row};
 use tidelog_cluster::bucket::{Lag, PointName};
 use tidelog_cluster::level::FIFTH;
@@ -66,6 +67,10 @@ pub(super) fn encode_point(point: &Point) -> Vec<u8> {
         began_at: point.began_at.0,
         purged_partitions: point.purged_partitions,
         erasure_round: point.erasure_round,
+        interval_ms: point.interval_ms,
+        running_ms: point.history.running_ms,
+        kept: point.history.points.iter().map(kept_to).collect(),
+        erasures: point.history.erasures.iter().map(erasure_to).collect(),
     }
     .encode_to_vec()
 }
@@ -106,18 +111,73 @@ fn point_from(point: pb::RestorePoint) -> Option<Point> {
         began_at: MetadataIndex(point.began_at),
         purged_partitions: point.purged_partitions,
         erasure_round: point.erasure_round,
+        interval_ms: point.interval_ms,
+        history: History {
+            running_ms: point.running_ms,
+            points: point.kept.iter().map(kept_from).collect::<Option<_>>()?,
+            erasures: point.erasures.iter().map(erasure_from).collect::<Option<_>>()?,
+        },
+    })
+}
+
+fn kept_to(kept: &Kept) -> pb::restore_point::Kept {
+    pb::restore_point::Kept {
+        name: Some(point_name_to(kept.name)),
+        cut_ms: kept.cut_ms,
+        running_ms: kept.running_ms,
+        whole: kept.is_whole,
+        pinned: kept.is_pinned,
+    }
+}
+
+fn kept_from(kept: &pb::restore_point::Kept) -> Option<Kept> {
+    Some(Kept {
+        name: point_name_from(kept.name.as_ref()?)?,
+        cut_ms: kept.cut_ms,
+        running_ms: kept.running_ms,
+        is_whole: kept.whole,
+        is_pinned: kept.pinned,
+    })
+}
+
+fn erasure_to((topic, erasure): (&TopicId, &Erasure)) -> pb::restore_point::Erasure {
+    pb::restore_point::Erasure {
+        topic_id: id_to(topic.as_bytes()),
+        round: erasure.round,
+        first_round: erasure.first_round,
+        packed_since: erasure.packed_since,
+    }
+}
+
+fn erasure_from(one: &pb::restore_point::Erasure) -> Option<(TopicId, Erasure)> {
+    let erasure = Erasure {
+        round: one.round,
+        first_round: one.first_round,
+        packed_since: one.packed_since,
+    };
+    Some((TopicId::from_slice(&one.topic_id)?, erasure))
+}
+
+fn point_name_to(name: PointName) -> pb::PointName {
+    pb::PointName {
+        cluster_id: id_to(name.cluster.as_bytes()),
+        round: name.round,
+        random: name.random,
+    }
+}
+
+fn point_name_from(name: &pb::PointName) -> Option<PointName> {
+    Some(PointName {
+        cluster: ClusterId::from_slice(&name.cluster_id)?,
+        round: name.round,
+        random: name.random,
     })
 }
 
 pub(super) fn encode_notice(notice: Notice) -> Vec<u8> {
-    let point = notice.point.map(|name| pb::PointName {
-        cluster_id: id_to(name.cluster.as_bytes()),
-        round: name.round,
-        random: name.random,
-    });
     let mut bytes = pb::RecoveryNotice {
         successor_id: id_to(notice.successor.as_bytes()),
-        point,
+        point: notice.point.map(point_name_to),
     }
     .encode_to_vec();
     bytes.extend(crc32c::crc32c(&bytes).to_le_bytes());
@@ -130,11 +190,7 @@ pub(super) fn decode_notice(bytes: &[u8]) -> Option<Notice> {
         .filter(|(body, crc)| crc32c::crc32c(body).to_le_bytes() == **crc)?;
     let notice = pb::RecoveryNotice::decode(body).ok()?;
     let point = match notice.point {
-        Some(name) => Some(PointName {
-            cluster: ClusterId::from_slice(&name.cluster_id)?,
-            round: name.round,
-            random: name.random,
-        }),
+        Some(name) => Some(point_name_from(&name)?),
         None => None,
     };
     Some(Notice {
@@ -172,6 +228,7 @@ pub(super) fn rows_to<'a>(
         leader_epoch: row.revision.leader_epoch.0,
         rewrites: row.revision.rewrites,
         packed_since: row.packed_since,
+        first_round: row.first_round,
     });
     pb::PointRows {
         rows: rows.collect(),
@@ -222,6 +279,7 @@ fn row_from(row: &pb::point_rows::Row, packs: &[PackName]) -> Option<(TopicIdPar
             rewrites: row.rewrites,
         },
         packed_since: row.packed_since,
+        first_round: row.first_round,
     };
     Some((id, row))
 }
@@ -267,6 +325,7 @@ fn name_from(name: &pb::PackName) -> Option<PackName> {
         round: name.round,
         broker: BrokerId::new(name.broker_id)?,
         random: name.random,
+        edition: 0,
     })
 }
 

@@ -18,6 +18,8 @@ use super::host::{BrokerHost, client};
 use super::store::PointBucket;
 use crate::partition::ReplicaManager;
 
+const FIRST_LOOK: Duration = Duration::from_secs(4);
+
 /// Cheap to clone.
 #[derive(Clone)]
 pub struct Points {
@@ -41,10 +43,10 @@ impl Points {
         metadata: Metadata,
         replicas: Arc<ReplicaManager>,
         bucket: Option<Bucket>,
-        interval: Duration,
+        (interval, history): (Duration, Duration),
     ) -> Self {
         let host = bucket.map(|bucket| {
-            let mut settings = Settings::every(interval);
+            let mut settings = Settings::new(interval, history);
             settings.pack_bytes = settings.pack_bytes.min(bucket.upload_bytes() as u64 / 2);
             Arc::new(BrokerHost {
                 metadata: metadata.clone(),
@@ -73,6 +75,27 @@ impl Points {
                 );
             }
         })
+    }
+
+    /// Looks whether another cluster has replaced this one, before the broker takes writes. It does
+    /// not wait long for the store.
+    pub async fn look_for_successor(&self) {
+        let bucket = Arc::clone(&self.metadata.image().bucket);
+        if bucket.is_trial {
+            tracing::warn!("this cluster is a drill; its records vanish when production deletes them");
+        }
+        if let Some(host) = self.host.as_deref().filter(|_| bucket.is_active()) {
+            let check: BoxFuture<'_, _> = Box::pin(host.member.check(host));
+            let _ = timeout(FIRST_LOOK, check).await;
+        }
+    }
+
+    /// Returns the store, unless this broker lacks the setting.
+    pub(crate) fn store(&self) -> Result<&PointBucket, Refusal> {
+        let host = self
+            .host()
+            .map_err(|text| Refusal::new(ErrorCode::InvalidRequest, text))?;
+        Ok(&host.store)
     }
 
     /// Returns the result of this broker's own check of R38. The cluster's is in the metadata.
@@ -126,7 +149,13 @@ impl Points {
 
     pub(super) async fn check_here(&self) -> Result<pb::BucketProbeResult, String> {
         let _turn = self.checking.lock().await;
-        let steps = self.host()?.store.objects().check().await;
+        let host = self.host()?;
+        let steps = host.store.objects().check().await;
+        if steps.iter().all(|step| step.error.is_none()) && self.metadata.image().bucket.is_active() {
+            // Any folder can be written, also one whose name is mistyped.
+            let check: BoxFuture<'_, _> = Box::pin(host.member.check(host));
+            check.await.map_err(|error| error.to_string())?;
+        }
         let steps = steps.into_iter().map(|step| pb::bucket_probe_result::Step {
             operation: step.operation.name().to_owned(),
             took_us: step.took.as_micros() as u64,

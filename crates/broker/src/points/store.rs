@@ -149,6 +149,25 @@ impl Store for PointBucket {
         self.bucket.put_verified(name.object(), parts).await
     }
 
+    async fn copy_pack(&self, from: PackName, to: PackName, kept: &[Extent]) -> Result<(), BucketError> {
+        let end = |extent: &Extent| extent.at.saturating_add(extent.size_bytes.into()) as usize;
+        let _room = self.reserve(2 * kept.last().map_or(0, end) as u64).await;
+        let old = self.bucket.get(from.object()).await?;
+        let mut new = Vec::new();
+        // A pack that is too short has lost its last pieces already.
+        for (at, piece) in kept
+            .iter()
+            .filter_map(|one| Some((one.at as usize, old.get(one.at as usize..end(one))?)))
+        {
+            new.resize(at, 0);
+            new.extend_from_slice(piece);
+        }
+        // Reads ahead go by the first edition's size.
+        new.resize(if kept.is_empty() { 0 } else { old.len() }, 0);
+        drop(old);
+        self.bucket.put_verified(to.object(), vec![new.into()]).await
+    }
+
     async fn read_piece(&self, piece: Piece, pack_bytes: u64) -> Result<Vec<Bytes>, BucketError> {
         let name = piece.pack.object();
         let bytes = match self.read_ahead(&piece, pack_bytes).await {

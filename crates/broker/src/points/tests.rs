@@ -3,6 +3,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use prost::Message as _;
 use tidelog_archive::objects::FailureKind;
+use tidelog_archive::points::history::{Erasure, Kept};
 use tidelog_archive::points::{
     Call, CutId, Notice, Order, Pack, PackName, Piece, Point, Reply, Revision, Row, Stage, Store as _,
 };
@@ -36,6 +37,7 @@ const PACK: PackName = PackName {
     round: 4,
     broker: BrokerId::new(1).unwrap(),
     random: 6,
+    edition: 0,
 };
 const PIECE: Piece = Piece {
     pack: PACK,
@@ -67,6 +69,7 @@ fn point() -> Point {
             rewrites: 16,
         },
         packed_since: Some(2),
+        first_round: 0,
     };
     Point {
         image: Arc::default(),
@@ -84,10 +87,10 @@ fn point() -> Point {
         .into(),
         dead_folders: [(CLUSTER, ID.topic_id)].into(),
         unknown_topics: [ID.topic_id].into(),
-        purged_topics: [].into(),
         began_at: MetadataIndex(20),
         purged_partitions: 21,
         erasure_round: 3,
+        ..Point::default()
     }
 }
 
@@ -116,11 +119,27 @@ fn fixtures_decode_unless_corrupt_or_newer() {
 }
 
 #[test]
-fn point_keeps_its_purged_topics() {
-    let point = Point {
+fn point_keeps_its_purged_topics_and_its_history() {
+    let mut point = Point {
         purged_topics: [(ID.topic_id, 7)].into(),
+        interval_ms: 22,
         ..point()
     };
+    point.rows.get_mut(&ID).unwrap().first_round = 1;
+    point.history.running_ms = 23;
+    let (kept, erasure) = (
+        Kept::of(NAME, &point),
+        Erasure {
+            round: 3,
+            first_round: 1,
+            packed_since: Some(2),
+        },
+    );
+    point.history.points.push(Kept {
+        is_pinned: true,
+        ..kept
+    });
+    point.history.erasures.insert(ID.topic_id, erasure);
     assert_eq!(codec::decode_point(codec::encode_point(&point).into()), Ok(point));
 }
 
@@ -187,7 +206,7 @@ async fn objects_round_trip_and_adjacent_pieces_share_a_request() {
             .sum::<u64>()
     };
     let before = requests();
-    for (extent, batches) in pieces {
+    for (extent, batches) in pieces.clone() {
         assert_eq!(
             store.read_piece(Piece { extent, ..PIECE }, 122).await,
             Ok(batches)
@@ -198,6 +217,22 @@ async fn objects_round_trip_and_adjacent_pieces_share_a_request() {
         store.read_piece(PIECE, 122).await.unwrap_err().kind,
         FailureKind::Damaged
     );
+
+    let pack = PackName { edition: 9, ..PACK };
+    store.copy_pack(PACK, pack, &[pieces[1].0]).await.unwrap();
+    for ((extent, batches), is_kept) in pieces.into_iter().zip([false, true]) {
+        let read = store
+            .read_piece(
+                Piece {
+                    pack,
+                    extent,
+                    ..PIECE
+                },
+                122,
+            )
+            .await;
+        assert_eq!(read.ok(), is_kept.then_some(batches));
+    }
 }
 
 #[test]

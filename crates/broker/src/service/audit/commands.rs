@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use tidelog_cluster::bucket::{BucketCommand, RefillStep};
 use tidelog_cluster::command::AlterQueue;
 use tidelog_cluster::image::ClusterImage;
 use tidelog_cluster::queue::{EndStep, QueueImage};
@@ -68,7 +69,18 @@ pub(in crate::service) fn of_command(image: &ClusterImage, command: &Command) ->
         Command::SetMoveRate(rate) => Deed::new("set the rate at which partitions move")
             .from(image.move_rate.unwrap_or(moves::DEFAULT_RATE))
             .to(rate.unwrap_or(moves::DEFAULT_RATE)),
-        Command::Bucket(_) => Deed::new("claimed this cluster's folder in the bucket"),
+        Command::Bucket(BucketCommand::Claim { .. }) => {
+            Deed::new("claimed this cluster's folder in the bucket")
+        }
+        Command::Bucket(BucketCommand::ResumeRetention) => Deed::new("resumed retention after a restore"),
+        Command::Bucket(BucketCommand::CreateTopic(create, _)) => {
+            Deed::new("created a topic from a restore point").to(&create.name)
+        }
+        Command::Bucket(BucketCommand::Refill(id, _, RefillStep::Lead(leader))) => about(
+            "partition refilled from a restore point",
+            id.topic_id,
+        )
+        .detail(format!("{} on broker {}", place(id), leader.broker)),
         Command::RetireBroker(retire) => Deed::new("changed whether a broker is retiring")
             .detail(format!("broker {}", retire.broker))
             .to(retire.retiring),
@@ -94,6 +106,7 @@ pub(in crate::service) fn of_command(image: &ClusterImage, command: &Command) ->
         | Command::AlterPartitions(_)
         | Command::AllocateProducerIds(_)
         | Command::AlterArchives(_)
+        | Command::Bucket(BucketCommand::Step { .. } | BucketCommand::Refill(..))
         | Command::ForgetRemoved { .. }
         | Command::ReportLogs(_)
         | Command::SetRack { .. }

@@ -1,25 +1,31 @@
-//! Describes, checks and claims the cluster's object store.
+//! Describes, checks and claims the cluster's object store, and brings records back from it.
 
+mod history;
 mod problems;
+mod refill;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tidelog_bucket::Bucket;
-use tidelog_cluster::proposal;
+use tidelog_cluster::bucket::BucketCommand;
+use tidelog_cluster::{MetadataIndex, proposal};
 use tidelog_metadata::Metadata;
 use tidelog_types::bucket::BucketReport;
 use tidelog_types::{BrokerId, ErrorCode, Refusal};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
+pub use self::history::TopicFromPoint;
 use self::problems::Facts;
+pub use self::refill::{Refilled, Refills};
 use super::Caller;
 use super::access::Operation;
 use super::change::change;
 use crate::clock::machine_ms;
 use crate::metrics::expose_bucket;
-use crate::partition::ReplicaManager;
+use crate::partition::{ReplicaManager, Spared};
 use crate::points::{CheckResult, Points};
 
 const CHECK_TIMEOUT: Duration = Duration::from_secs(8);
@@ -38,6 +44,10 @@ pub struct BucketService {
     interval: Duration,
     /// The last check with its start. All callers that waited since before then share it.
     last_check: Arc<Mutex<Option<(Instant, Checks)>>>,
+    /// Lets one call at a time hold restore points in memory.
+    reading: Arc<Mutex<()>>,
+    /// Lets one refill run at a time.
+    refilling: Arc<Mutex<()>>,
 }
 
 impl BucketService {
@@ -55,6 +65,8 @@ impl BucketService {
             bucket,
             interval,
             last_check: Arc::default(),
+            reading: Arc::default(),
+            refilling: Arc::default(),
         }
     }
 
@@ -98,15 +110,48 @@ impl BucketService {
         let Some(command) = self.points.claim().await? else {
             return Ok(false);
         };
-        change(
-            &self.metadata,
-            caller,
-            || self.admit(caller),
-            proposal::alter_bucket(command),
-            within,
-        )
-        .await?;
+        self.propose(caller, command, within).await?;
         Ok(true)
+    }
+
+    /// Ends the rest that follows a restore. Returns what the partitions that this broker leads
+    /// will lose, by topic, or `None` if retention did not rest.
+    pub async fn resume_retention(
+        &self,
+        caller: &Caller,
+        is_dry_run: bool,
+        within: Duration,
+    ) -> Result<Option<BTreeMap<String, Spared>>, Refusal> {
+        self.admit(caller)?;
+        let (image, mut topics) = (self.metadata.image(), BTreeMap::<_, Spared>::new());
+        if !image.bucket.retention_rests {
+            return Ok(None);
+        }
+        for (id, spared) in self.replicas.spared() {
+            let topic = image
+                .topic(id.topic_id)
+                .filter(|topic| caller.may_know(&topic.name));
+            let name = topic.map_or_else(|| id.topic_id.to_string(), |topic| topic.name.to_string());
+            let sum = topics.entry(name).or_default();
+            (sum.records, sum.size_bytes) =
+                (sum.records + spared.records, sum.size_bytes + spared.size_bytes);
+        }
+        if !is_dry_run {
+            self.propose(caller, BucketCommand::ResumeRetention, within)
+                .await?;
+        }
+        Ok(Some(topics))
+    }
+
+    async fn propose(
+        &self,
+        caller: &Caller,
+        command: BucketCommand,
+        within: Duration,
+    ) -> Result<MetadataIndex, Refusal> {
+        let command = proposal::alter_bucket(command);
+        let outcome = change(&self.metadata, caller, || self.admit(caller), command, within).await?;
+        outcome.result.map(|()| outcome.index)
     }
 
     /// Renders the metrics. A cluster without a bucket has none.
@@ -124,6 +169,10 @@ impl BucketService {
 
     fn admit(&self, caller: &Caller) -> Result<(), Refusal> {
         caller.authorize_cluster(Operation::Alter)?;
+        self.check_used()
+    }
+
+    fn check_used(&self) -> Result<(), Refusal> {
         if self.is_used() {
             return Ok(());
         }
@@ -154,6 +203,7 @@ impl BucketService {
             url: self.bucket.as_ref().map_or("", Bucket::url).to_owned(),
             point_ms: point.map(|point| point.cut_ms),
             point_age: facts.point_age,
+            oldest_point_ms: point.and_then(|point| point.oldest_ms),
             stored_bytes: archived_bytes + point.map_or(0, |point| point.pack_bytes),
             backlog_bytes: facts.tier.backlog_bytes,
             cache_bytes: facts.store.as_ref().map_or(0, |store| store.cache_bytes),

@@ -18,8 +18,8 @@ use crate::service::Caller;
 /// Number of intervals after which the newest restore point counts as old.
 const LATE_INTERVALS: u32 = 3;
 const SET_URL: &str = "give every broker the same bucket.url";
-const MEND_LOSS: &str =
-    "put the object back, or trim the topic past it. Check that the bucket has no lifecycle rule";
+const MEND_LOSS: &str = "put the object back, and check that the bucket has no lifecycle rule. Otherwise move its \
+     readers past it. As a last resort, trim the topic past it, which also deletes all earlier records";
 
 pub(super) struct Facts<'a> {
     pub(super) image: &'a ClusterImage,
@@ -41,6 +41,7 @@ impl Facts<'_> {
         let mut all = Vec::new();
         for (is_local, some) in [
             (false, self.of_points()),
+            (false, self.of_restores()),
             (false, self.of_sweep()),
             (false, self.of_topics()),
             (true, self.of_store()),
@@ -52,7 +53,49 @@ impl Facts<'_> {
                 message: Explanation::new(fact, advice),
             }));
         }
+        if [self.image.bucket.stop, self.local_stop].contains(&Some(Stop::PointMissing)) {
+            // The objects may be safe under the right URL.
+            all.retain(|problem| problem.kind != Loss);
+        }
         all
+    }
+
+    fn of_restores(&self) -> Problems {
+        let (bucket, mut found) = (&self.image.bucket, Vec::new());
+        if bucket.is_trial {
+            let fact = "this cluster is a drill, and its old records vanish when production deletes them";
+            found.push((Notice, fact.to_owned(), "keep production's clients away from it"));
+        }
+        if bucket.retention_rests {
+            let fact = "retention has deleted nothing since the restore, so the logs grow";
+            let advice = "run `tidelog bucket resume-retention`, which first shows what it would delete";
+            found.push((Notice, fact.to_owned(), advice));
+        }
+        if let Some(other) = bucket.complete.as_ref().and_then(|point| point.neighbour) {
+            let fact =
+                format!("this cluster began empty, in a bucket that has restore points of cluster {other}");
+            let advice =
+                "if it was to replace that cluster, start its brokers on empty directories with --recover";
+            found.push((Notice, fact, advice));
+        }
+        let saved = self
+            .image
+            .topics()
+            .filter(|topic| topic.is_internal || topic.configs.uses_bucket());
+        let mut bereft = saved.flat_map(|topic| topic.iter()).filter(|(_, known)| {
+            known.last_known_leader.is_some() && known.isr.is_empty() && known.elr.is_empty()
+        });
+        if let Some((first, _)) = bereft.next().filter(|_| bucket.is_active()) {
+            let fact = format!(
+                "no replica has all records of {}{}",
+                self.name(first),
+                more(bereft.count() + 1)
+            );
+            let advice = "run `tidelog bucket refill`, which loses only what came after the newest restore point. An \
+                 unclean election would lose more";
+            found.push((Notice, fact, advice));
+        }
+        found
     }
 
     fn of_points(&self) -> Problems {
@@ -88,6 +131,10 @@ impl Facts<'_> {
             let fact = format!("the newest restore point is {} s old{cause}", age.as_secs());
             found.push((Delay, fact, "check the store, and the metadata leader's log"));
         }
+        if bucket.awaits_audit() {
+            let fact = "the segments have not been checked since the claim, so restore points may lack some";
+            found.push((Delay, fact.to_owned(), "wait for the next restore points"));
+        }
         if let Some((first, lag)) = point.behind.examples.first() {
             let (name, more) = (self.name(*first), more(point.behind.count as usize));
             let fact = format!("the newest restore point lacks records of {name}{more}: {lag}");
@@ -116,7 +163,7 @@ impl Facts<'_> {
             found.push((
                 Notice,
                 fact,
-                "delete them by hand, unless another cluster needs them",
+                "they may have the only copy of a later topic's records. Delete them by hand if nobody needs those",
             ));
         }
         found
@@ -134,7 +181,9 @@ impl Facts<'_> {
         if let Some(failure) = &store.failure {
             let advice = match failure.error.kind {
                 FailureKind::Forbidden => "check the credentials and the bucket's policy",
-                FailureKind::Full => "enlarge the store, or shorten the topics' retention",
+                FailureKind::Full => {
+                    "enlarge the store. After ten minutes the history gives way, and then shorter retention frees room"
+                }
                 _ => check_store,
             };
             let fact = format!(
@@ -187,7 +236,7 @@ impl Facts<'_> {
                 hole.start,
                 hole.end
             );
-            found.push((Loss, fact, "trim the topic past them, so that readers go on"));
+            found.push((Loss, fact, "move its readers past them. As a last resort, trim the topic past them, which also deletes all earlier records"));
         }
         if let Some((id, offset)) = tier.missing.first() {
             found.push((
@@ -259,9 +308,18 @@ impl Facts<'_> {
 
 fn stopped(stop: Stop) -> Problems {
     let advice = match stop {
-        Stop::PointMissing => "correct bucket.url, or claim the bucket if its objects are lost permanently",
-        Stop::ForeignPoint => "stop the other cluster, then claim the bucket",
-        Stop::Successor => "stop this cluster. To keep it, stop the other one and claim the bucket",
+        Stop::PointMissing => {
+            "correct bucket.url. Claim the bucket only if its objects are lost permanently, because evicted \
+             records then count as lost"
+        }
+        Stop::ForeignPoint => {
+            "stop the other cluster. If the disks were rolled back, restore the newer point instead. Otherwise \
+             claim the bucket; the newer point then stays only for bucket.history"
+        }
+        Stop::Successor => {
+            "this cluster takes no writes, so stop it. To keep it instead, stop the other one and claim the \
+             bucket, which gives up what was written there"
+        }
     };
     vec![(ProblemKind::Stop, stop.to_string(), advice)]
 }
@@ -302,6 +360,8 @@ mod tests {
                 cut_ms: 0,
                 pack_bytes: 0,
                 behind: Sample::default(),
+                oldest_ms: None,
+                neighbour: None,
             }),
             ..BucketImage::default()
         };

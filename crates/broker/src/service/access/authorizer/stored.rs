@@ -30,7 +30,8 @@ pub(in crate::service) struct Use {
 fn explain(user: &UserName, (bytes, broker): (u64, BrokerId), quota: u64) -> Explanation {
     Explanation::new(
         format!("the topics of user {user} take {bytes} bytes at broker {broker}, and its quota is {quota}"),
-        "process or purge its queues, trim or permanently delete its topics, or raise the quota",
+        "process its queues, or raise the quota. Otherwise give up records: purge its queues, or trim or \
+         permanently delete its topics",
     )
 }
 

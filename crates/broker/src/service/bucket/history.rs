@@ -1,0 +1,176 @@
+//! Lists the restore points, and creates a topic for the records of one.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tidelog_archive::objects::BucketError;
+use tidelog_archive::points::history::{self, Kept, Opened};
+use tidelog_archive::points::{Point, Store as _, verify};
+use tidelog_cluster::TopicImage;
+use tidelog_cluster::bucket::{BucketCommand, PointName};
+use tidelog_cluster::command::CreateTopic;
+use tidelog_cluster::configs::{RETENTION_BYTES, RETENTION_MS, UNCLEAN_LEADER_ELECTION};
+use tidelog_types::bucket::RestorePoint;
+use tidelog_types::{ErrorCode, LeaderEpoch, Refusal, TopicId, TopicName};
+use uuid::Uuid;
+
+use super::BucketService;
+use crate::service::Caller;
+use crate::service::access::Operation;
+use crate::service::change::MAX_SPREAD_WAIT;
+
+/// A request for a copy of a topic, as it was at a time.
+#[derive(Debug, Clone)]
+pub struct TopicFromPoint {
+    pub topic: String,
+    pub name: String,
+    /// In milliseconds since 1970.
+    pub at_ms: i64,
+    pub accepts_loss: bool,
+}
+
+pub(super) fn unreachable(error: BucketError) -> Refusal {
+    Refusal::new(ErrorCode::StorageError, error.text)
+}
+
+/// Returns the first half of a copy's id. It ties the copy to its source, so that an interrupted
+/// restore goes on with the same records.
+pub(super) const fn tag_of(source: TopicId, point: PointName) -> u64 {
+    source.0.as_u64_pair().0 ^ point.random
+}
+
+impl BucketService {
+    pub async fn restore_points(&self, caller: &Caller) -> Result<Vec<RestorePoint>, Refusal> {
+        caller.authorize_cluster(Operation::Describe)?;
+        self.check_used()?;
+        let _turn = self.reading.lock().await;
+        let (newest, kept) = self.kept().await?;
+        Ok(history::describe(&newest.history, &kept))
+    }
+
+    /// Creates a topic without leaders, which a refill then fills. Returns the point's time.
+    pub async fn create_from_point(
+        &self,
+        caller: &Caller,
+        request: TopicFromPoint,
+        within: Duration,
+    ) -> Result<i64, Refusal> {
+        self.admit(caller)?;
+        let parse = |name: &str| {
+            let parsed = name.parse::<TopicName>();
+            parsed.map_err(|error| Refusal::new(ErrorCode::InvalidTopicException, error.to_string()))
+        };
+        let (old_name, name) = (parse(&request.topic)?, parse(&request.name)?);
+        caller.authorize(Operation::Read, &old_name)?;
+        caller.authorize(Operation::Create, &name)?;
+        if self.metadata.image().bucket.is_trial {
+            let text = "a drill changes none of production's objects, so it cannot copy a topic";
+            return Err(
+                Refusal::new(ErrorCode::InvalidRequest, text).with_advice("restore another drill with --at")
+            );
+        }
+        let opened = self.open(Some(request.at_ms)).await?;
+        let source = source_in(&opened, &old_name)?;
+        if !request.accepts_loss {
+            self.check_whole(&opened.point, source).await?;
+        }
+        let tag = tag_of(source.id, opened.name);
+        let known = self.metadata.image().topic_by_name(&name).map(|known| known.id);
+        let repeated = known.filter(|id| id.0.as_u64_pair().0 == tag);
+        let mut configs = source.configs.overrides().clone();
+        configs.retain(|key, _| !key.starts_with("remote.") && key != UNCLEAN_LEADER_ELECTION);
+        // Otherwise the records that were to be saved might expire at once.
+        configs.extend([RETENTION_MS, RETENTION_BYTES].map(|key| (key.to_owned(), "-1".to_owned())));
+        let create = CreateTopic {
+            name,
+            topic_id: repeated.unwrap_or_else(|| TopicId(Uuid::from_u64_pair(tag, rand::random()))),
+            partitions: Some(source.partitions.len() as u32),
+            replication_factor: source.partitions.first().map(|first| first.target().len() as u32),
+            configs,
+            placement_start: rand::random(),
+            replicas: Vec::new(),
+            internal: false,
+            creator: caller.as_owner().map(|owner| owner.user),
+        };
+        let rows = source.iter().filter_map(|(id, _)| opened.point.rows.get(&id));
+        let epochs = rows.filter_map(|row| row.archive.last_epoch);
+        let epochs = epochs.chain(source.partitions.iter().map(|known| known.leader_epoch));
+        let epoch = epochs.max().map_or(LeaderEpoch(0), LeaderEpoch::next);
+        let index = self
+            .propose(caller, BucketCommand::CreateTopic(create, epoch), within)
+            .await?;
+        let _ = tokio::time::timeout(MAX_SPREAD_WAIT, self.metadata.wait_for_index(index)).await;
+        Ok(opened.point.cut_ms)
+    }
+
+    async fn check_whole(&self, point: &Point, topic: &TopicImage) -> Result<(), Refusal> {
+        let mut part = point.clone();
+        part.rows.retain(|id, _| id.topic_id == topic.id);
+        let behind = part.behind().map(|(id, lag)| (id, lag.to_string())).next();
+        let incomplete = verify::incomplete(self.points.store()?, &part)
+            .await
+            .map_err(unreachable)?;
+        let missing = incomplete
+            .first()
+            .map(|id| (*id, "an object is missing from the bucket".to_owned()));
+        let Some((id, reason)) = missing.or(behind) else {
+            return Ok(());
+        };
+        let text = format!(
+            "that restore point lacks records of {}-{}: {reason}",
+            topic.name, id.partition
+        );
+        Err(Refusal::new(ErrorCode::InvalidRequest, text)
+            .with_advice("choose another time, or pass --accept-loss to go on without those records"))
+    }
+
+    async fn kept(&self) -> Result<(Arc<Point>, Vec<Kept>), Refusal> {
+        let (store, base) = (self.points.store()?, self.metadata.image().bucket.base());
+        let name = base.ok_or_else(|| {
+            Refusal::new(ErrorCode::InvalidRequest, "the bucket has no restore point yet")
+                .with_advice("see `tidelog bucket status`")
+        })?;
+        let newest = store.read_point(name).await.map_err(unreachable)?;
+        let kept = history::kept(store, name, &newest).await.map_err(unreachable)?;
+        Ok((newest, kept))
+    }
+
+    /// Reads the last point up to a time, or the newest.
+    pub(super) async fn open(&self, at_ms: Option<i64>) -> Result<Opened, Refusal> {
+        let _turn = self.reading.lock().await;
+        let (newest, kept) = self.kept().await?;
+        let chosen = at_ms.map_or(kept.last().copied(), |at_ms| history::at(&kept, at_ms));
+        let chosen = chosen.ok_or_else(|| {
+            Refusal::new(
+                ErrorCode::InvalidRequest,
+                "the history has no restore point of that time or earlier",
+            )
+            .with_advice("`tidelog bucket points` lists them")
+        })?;
+        history::open(self.points.store()?, &newest.history, chosen.name)
+            .await
+            .map_err(unreachable)
+    }
+}
+
+fn source_in<'a>(opened: &'a Opened, name: &TopicName) -> Result<&'a Arc<TopicImage>, Refusal> {
+    let image = &opened.point.image;
+    let deleted = || {
+        image
+            .deleted_topics()
+            .filter(|topic| topic.name == *name)
+            .max_by_key(|topic| topic.deletion.map(|one| one.deleted_ms))
+    };
+    let why = match image.topic_by_name(name).or_else(deleted) {
+        None => "it did not exist then",
+        Some(topic) if topic.is_internal => "it is internal",
+        Some(topic) if !topic.configs.uses_bucket() => "it had remote.storage.enable=false",
+        Some(topic) if opened.erased.contains(&topic.id) => {
+            "an erasure has taken its records out of that point"
+        }
+        Some(topic) => return Ok(topic),
+    };
+    let text = format!("topic {name} cannot be restored from that point, because {why}");
+    Err(Refusal::new(ErrorCode::InvalidRequest, text)
+        .with_advice("`tidelog bucket points` lists other times"))
+}
