@@ -1,5 +1,6 @@
 //! The Admin service: topics and the cluster.
 
+mod bucket;
 mod encode;
 mod load;
 mod moves;
@@ -438,6 +439,52 @@ impl Admin for AdminApi {
         let claimed = self.bucket.claim(&self.callers.of(&request), within).await;
         Ok(respond(
             claimed.map(|claimed| v1::ClaimBucketResponse { error: None, claimed }),
+        ))
+    }
+
+    async fn list_restore_points(
+        &self,
+        request: Request<v1::ListRestorePointsRequest>,
+    ) -> Result<Response<v1::ListRestorePointsResponse>, Status> {
+        Ok(respond(
+            bucket::list_points(&self.bucket, &self.callers.of(&request)).await,
+        ))
+    }
+
+    async fn create_topic_from_point(
+        &self,
+        request: Request<v1::CreateTopicFromPointRequest>,
+    ) -> Result<Response<v1::CreateTopicFromPointResponse>, Status> {
+        let (caller, within) = (
+            self.callers.of(&request),
+            deadline::within(request.metadata(), MAX_CHANGE_WAIT),
+        );
+        Ok(respond(
+            bucket::create_topic(&self.bucket, &caller, request.into_inner(), within).await,
+        ))
+    }
+
+    async fn refill_partitions(
+        &self,
+        request: Request<v1::RefillPartitionsRequest>,
+    ) -> Result<Response<v1::RefillPartitionsResponse>, Status> {
+        let caller = self.callers.of(&request);
+        check_count(request.get_ref().partitions.len())?;
+        Ok(respond(
+            bucket::refill(&self.bucket, &caller, request.into_inner()).await,
+        ))
+    }
+
+    async fn resume_retention(
+        &self,
+        request: Request<v1::ResumeRetentionRequest>,
+    ) -> Result<Response<v1::ResumeRetentionResponse>, Status> {
+        let (caller, within) = (
+            self.callers.of(&request),
+            deadline::within(request.metadata(), MAX_CHANGE_WAIT),
+        );
+        Ok(respond(
+            bucket::resume_retention(&self.bucket, &caller, request.get_ref().dry_run, within).await,
         ))
     }
 

@@ -51,6 +51,7 @@ refusable! {
     CreateTopicResponse AlterTopicConfigsResponse AddPartitionsResponse
     DeleteTopicResponse RestoreTopicResponse
     CheckBucketResponse ClaimBucketResponse ListConnectionsResponse CloseConnectionsResponse
+    ListRestorePointsResponse CreateTopicFromPointResponse RefillPartitionsResponse ResumeRetentionResponse
     MovePartitionsResponse SetMoveRateResponse RetireBrokerResponse SetVotersResponse ListPlacementsResponse
     CommitResponse OffsetsResponse ListGroupsResponse
     AlterSecurityResponse ListSecurityResponse RefusedResponse RightsResponse

@@ -123,6 +123,7 @@ pub use tidelog_types::{
 
 pub use acks::Acks;
 pub use admin::Admin;
+pub use admin::bucket::{ExpiredRecords, TopicCopy};
 pub use admin::exchanges::Exchanges;
 pub use admin::read::{Excerpt, ExcerptBatch, OpenBatch, StoredBatch};
 pub use admin::route::QueueRoute;
@@ -170,5 +171,5 @@ pub use queue_types::{
 };
 pub use record::{ConsumedRecord, Header, OnceMetadata, Record, RecordMetadata};
 pub use refusal::Refusal;
-pub use tidelog_types::bucket::PartitionTiers;
+pub use tidelog_types::bucket::{PartitionTiers, RestorePoint};
 pub use transactions::{Transaction, TransactionalProducer, TransactionsBuilder};

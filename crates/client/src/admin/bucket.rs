@@ -3,9 +3,36 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures::future::try_join_all;
+use tidelog_proto::v1;
+use tidelog_types::bucket::RestorePoint;
+
 use super::Admin;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::wire::bucket as wire;
+
+/// A refill downloads a compacted log whole.
+const REFILL_TIMEOUT: Duration = Duration::from_hours(24);
+
+/// A topic that came back from a restore point.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TopicCopy {
+    /// The time of the point, in milliseconds since 1970.
+    pub point_ms: i64,
+    /// The end offset of each partition that this call has filled.
+    pub ends: BTreeMap<u32, u64>,
+}
+
+/// The least that retention deletes in a topic once it resumes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[non_exhaustive]
+pub struct ExpiredRecords {
+    /// Their number.
+    pub records: u64,
+    /// Their size.
+    pub size_bytes: u64,
+}
 
 impl Admin {
     /// Has every broker write, read, list and delete an object in the bucket. Returns the time that
@@ -19,5 +46,126 @@ impl Admin {
     /// not need, even if another cluster does. Returns false if it had not stopped.
     pub async fn claim_bucket(&self) -> Result<bool> {
         self.call_any_broker(self.timeout, wire::claim).await
+    }
+
+    /// Returns the restore points that the bucket keeps, oldest first.
+    pub async fn list_restore_points(&self) -> Result<Vec<RestorePoint>> {
+        self.call_any_broker(self.timeout, wire::list_points).await
+    }
+
+    /// Creates the topic `name` with the records and offsets that `topic` had in the last restore
+    /// point up to `at_ms`. The copy has no retention. Transactions that were open are aborted in
+    /// it. After an error, a call for the same point goes on.
+    pub async fn restore_topic_from_bucket(
+        &self,
+        topic: &str,
+        name: &str,
+        at_ms: i64,
+        accept_loss: bool,
+    ) -> Result<TopicCopy> {
+        let request = v1::CreateTopicFromPointRequest {
+            topic: topic.to_owned(),
+            name: name.to_owned(),
+            at_ms,
+            accept_loss,
+        };
+        let create = |channel, timeout| wire::create_topic(channel, request.clone(), timeout);
+        let point_ms = self.call_any_broker(self.timeout, create).await?;
+        let filled = self.refill(name, Some(point_ms), accept_loss).await?;
+        for one in filled.iter().filter(|one| one.has_open_transaction) {
+            let partitions = self.client.partitions(name).await?;
+            if let Some(partition) = partitions.get(one.partition as usize) {
+                self.abort_hanging_transactions(partition).await?;
+            }
+        }
+        let ends = filled.iter().map(|one| (one.partition, one.end_offset)).collect();
+        Ok(TopicCopy { point_ms, ends })
+    }
+
+    /// Fills a replica of each of a topic's partitions without a leader from the newest restore
+    /// point, and lets it lead. **Later records are lost.** Returns each one's new end offset.
+    ///
+    /// Without `accept_loss`, it fails if a broker that is down has all records, or if an object is
+    /// missing.
+    pub async fn refill_from_bucket(&self, topic: &str, accept_loss: bool) -> Result<BTreeMap<u32, u64>> {
+        let filled = self.refill(topic, None, accept_loss).await?;
+        Ok(filled.iter().map(|one| (one.partition, one.end_offset)).collect())
+    }
+
+    async fn refill(
+        &self,
+        topic: &str,
+        point_ms: Option<i64>,
+        accept_loss: bool,
+    ) -> Result<Vec<v1::refill_partitions_response::Partition>> {
+        let (brokers, mut orders) = (
+            self.describe_cluster().await?.brokers,
+            BTreeMap::<_, Vec<_>>::new(),
+        );
+        for one in self
+            .describe_topic(topic)
+            .await?
+            .partitions
+            .iter()
+            .filter(|one| one.leader.is_none())
+        {
+            let living = |id: &u32| {
+                brokers
+                    .iter()
+                    .find(|broker| broker.alive && broker.broker_id == *id)
+            };
+            let broker = one.replicas.iter().find_map(living).ok_or_else(|| {
+                Error::invalid(format!(
+                    "no broker of {topic}-{} is running; start one, on an empty directory if its disk is lost",
+                    one.partition
+                ))
+            })?;
+            orders
+                .entry(broker.address.clone())
+                .or_default()
+                .push(one.partition);
+        }
+        let calls = orders.into_iter().map(|(address, partitions)| async move {
+            let request = v1::RefillPartitionsRequest {
+                topic: topic.to_owned(),
+                partitions,
+                point_ms,
+                accept_loss,
+            };
+            wire::refill(
+                self.client.inner.connections.to(&address)?,
+                request,
+                REFILL_TIMEOUT,
+            )
+            .await
+        });
+        Ok(try_join_all(calls).await?.concat())
+    }
+
+    /// Returns what retention will delete, by topic, or `None` unless it rests after a restore.
+    pub async fn preview_retention(&self) -> Result<Option<BTreeMap<String, ExpiredRecords>>> {
+        let (mut topics, mut rests) = (BTreeMap::<_, ExpiredRecords>::new(), false);
+        for broker in self
+            .describe_cluster()
+            .await?
+            .brokers
+            .iter()
+            .filter(|broker| broker.alive)
+        {
+            let channel = self.client.inner.connections.to(&broker.address)?;
+            let response = wire::resume_retention(channel, true, self.timeout).await?;
+            rests |= response.was_resting;
+            for one in response.topics {
+                let sum = topics.entry(one.topic).or_default();
+                (sum.records, sum.size_bytes) = (sum.records + one.records, sum.size_bytes + one.size_bytes);
+            }
+        }
+        Ok(rests.then_some(topics))
+    }
+
+    /// Lets retention delete again after a restore. Returns false if it did not rest.
+    pub async fn resume_retention(&self) -> Result<bool> {
+        let resume = |channel, timeout| wire::resume_retention(channel, false, timeout);
+        Ok(self.call_any_broker(self.timeout, resume).await?.was_resting)
     }
 }

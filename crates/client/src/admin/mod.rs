@@ -1,6 +1,6 @@
 //! Admin: topics, groups, queues, offsets, schemas, security and the cluster.
 
-mod bucket;
+pub(crate) mod bucket;
 mod change;
 mod connections;
 pub(crate) mod exchanges;

@@ -117,6 +117,10 @@ impl Admin for Broker {
         set_move_rate(SetMoveRateRequest) -> SetMoveRateResponse;
         check_bucket(CheckBucketRequest) -> CheckBucketResponse;
         claim_bucket(ClaimBucketRequest) -> ClaimBucketResponse;
+        list_restore_points(ListRestorePointsRequest) -> ListRestorePointsResponse;
+        create_topic_from_point(CreateTopicFromPointRequest) -> CreateTopicFromPointResponse;
+        refill_partitions(RefillPartitionsRequest) -> RefillPartitionsResponse;
+        resume_retention(ResumeRetentionRequest) -> ResumeRetentionResponse;
         retire_broker(RetireBrokerRequest) -> RetireBrokerResponse;
         set_voters(SetVotersRequest) -> SetVotersResponse;
         list_placements(ListPlacementsRequest) -> ListPlacementsResponse;

@@ -1,9 +1,10 @@
-//! Admin.CheckBucket and Admin.ClaimBucket.
+//! The calls of Admin that concern the bucket.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tidelog_proto::v1;
+use tidelog_types::bucket::RestorePoint;
 
 use super::admin::client;
 use super::{accepted, request, status_error};
@@ -32,4 +33,47 @@ pub(crate) async fn claim(channel: Channel, timeout: Duration) -> Result<bool> {
         .await;
     let response = result.map_err(|status| status_error(&status))?.into_inner();
     accepted(response.error).map(|()| response.claimed)
+}
+
+pub(crate) async fn list_points(channel: Channel, timeout: Duration) -> Result<Vec<RestorePoint>> {
+    let result = client(channel)
+        .list_restore_points(request(v1::ListRestorePointsRequest {}, timeout))
+        .await;
+    let response = result.map_err(|status| status_error(&status))?.into_inner();
+    accepted(response.error)?;
+    Ok(response.points.into_iter().map(Into::into).collect())
+}
+
+pub(crate) async fn create_topic(
+    channel: Channel,
+    message: v1::CreateTopicFromPointRequest,
+    timeout: Duration,
+) -> Result<i64> {
+    let result = client(channel)
+        .create_topic_from_point(request(message, timeout))
+        .await;
+    let response = result.map_err(|status| status_error(&status))?.into_inner();
+    accepted(response.error).map(|()| response.point_ms)
+}
+
+pub(crate) async fn refill(
+    channel: Channel,
+    message: v1::RefillPartitionsRequest,
+    timeout: Duration,
+) -> Result<Vec<v1::refill_partitions_response::Partition>> {
+    let result = client(channel).refill_partitions(request(message, timeout)).await;
+    let response = result.map_err(|status| status_error(&status))?.into_inner();
+    accepted(response.error).map(|()| response.partitions)
+}
+
+pub(crate) async fn resume_retention(
+    channel: Channel,
+    dry_run: bool,
+    timeout: Duration,
+) -> Result<v1::ResumeRetentionResponse> {
+    let result = client(channel)
+        .resume_retention(request(v1::ResumeRetentionRequest { dry_run }, timeout))
+        .await;
+    let mut response = result.map_err(|status| status_error(&status))?.into_inner();
+    accepted(response.error.take()).map(|()| response)
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use tidelog_types::advice::{Explanation, HasAdvice};
-use tidelog_types::bucket::{BucketProblem, BucketReport, PartitionTiers, ProblemKind};
+use tidelog_types::bucket::{BucketProblem, BucketReport, PartitionTiers, ProblemKind, RestorePoint};
 
 use crate::v1;
 
@@ -18,6 +18,7 @@ impl From<BucketReport> for v1::BucketReport {
         Self {
             url: report.url,
             point_ms: report.point_ms,
+            oldest_point_ms: report.oldest_point_ms,
             point_age_ms: report.point_age.map(|age| age.as_millis() as u64),
             stored_bytes: report.stored_bytes,
             backlog_bytes: report.backlog_bytes,
@@ -42,12 +43,30 @@ impl From<v1::BucketReport> for BucketReport {
         Self {
             url: report.url,
             point_ms: report.point_ms,
+            oldest_point_ms: report.oldest_point_ms,
             point_age: report.point_age_ms.map(Duration::from_millis),
             stored_bytes: report.stored_bytes,
             backlog_bytes: report.backlog_bytes,
             cache_bytes: report.cache_bytes,
             problems: problems.collect(),
         }
+    }
+}
+
+impl From<RestorePoint> for v1::RestorePoint {
+    fn from(point: RestorePoint) -> Self {
+        Self {
+            time_ms: point.time_ms,
+            cluster_id: point.cluster_id,
+            whole: point.is_whole,
+            erased_topics: point.erased_topics,
+        }
+    }
+}
+
+impl From<v1::RestorePoint> for RestorePoint {
+    fn from(point: v1::RestorePoint) -> Self {
+        Self::new(point.time_ms, point.cluster_id, point.whole, point.erased_topics)
     }
 }
 
