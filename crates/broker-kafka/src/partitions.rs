@@ -239,7 +239,8 @@ fn error_message(code: i16) -> Option<&'static str> {
     match code {
         ELIGIBLE_LEADERS_NOT_AVAILABLE => Some(
             "cannot elect a leader for this partition: all up-to-date replicas are offline. Start one of \
-             their brokers, or accept data loss by setting unclean.leader.election.enable=true on the topic",
+             their brokers. If all are lost, run `tidelog bucket refill`. Only without a bucket, set \
+             unclean.leader.election.enable=true on the topic, which loses the records that only they had",
         ),
         PREFERRED_LEADER_NOT_AVAILABLE => Some(
             "cannot elect the preferred replica: it is out of sync, or its broker is down or slow. \

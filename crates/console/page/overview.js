@@ -18,8 +18,9 @@ const merged = (findings) => {
   return findings.filter((one) => one !== behind).map((one) => (behind && one === down ? { ...one, effect: `${one.effect} ${behind.title}. ${behind.effect}` } : one));
 };
 
-const bucketLine = ({ url, stored_bytes: size, point_age_ms: age }) => h('p', { class: 'quiet' },
+const bucketLine = ({ url, stored_bytes: size, point_age_ms: age, point_ms: newest, oldest_point_ms: oldest }) => h('p', { class: 'quiet' },
   age === null ? 'There is no restore point yet.' : `The newest restore point is ${duration(age)} old.`,
+  oldest !== null && ` The history goes back another ${duration(newest - oldest)}.`,
   ' The bucket ', url && h('code', {}, url), ` holds ${bytes(size).replace(' ', '\xa0')}.`);
 
 const short = (title, columns, rows) => h('section', {}, h('h2', {}, title),

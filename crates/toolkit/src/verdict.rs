@@ -182,7 +182,7 @@ fn as_warning(id: u32, Trouble { kind, message }: &Trouble) -> HealthFinding {
         TroubleKind::DiskFull => (
             FindingKind::DiskFillsUp,
             "is low on disk space",
-            "delete or trim a topic, reduce retention, or enlarge the disk",
+            "enlarge the disk. Otherwise give up records: reduce retention, or trim or delete a topic",
         ),
         TroubleKind::SignOnFails => (
             FindingKind::SignOnFails,

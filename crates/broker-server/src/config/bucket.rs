@@ -7,6 +7,7 @@ use tidelog_bucket::{Bucket, Settings, SettingsError};
 use tidelog_types::ClusterId;
 
 use super::raw::RawConfig;
+use super::validate::time_or_off;
 use super::{ConfigError, Sources, describe, figment};
 
 const INTERVALS_MS: RangeInclusive<u64> = 500..=3_600_000;
@@ -16,8 +17,12 @@ pub struct BucketConfig {
     pub settings: Settings,
     /// Time between restore points.
     pub interval: Duration,
+    /// Time for which restore points stay.
+    pub history: Duration,
     /// The lost cluster from whose restore point an empty data directory is filled.
     pub recovers: Option<ClusterId>,
+    /// That restore takes the last point up to this time, in milliseconds since 1970.
+    pub recovers_at_ms: Option<i64>,
     pub accepts_loss: bool,
     /// Disk space that evictions keep free, unless it is the default.
     pub keep_free_bytes: Option<u64>,
@@ -39,9 +44,13 @@ impl BucketConfig {
         Self::validate(&raw.map_err(|error| ConfigError::Malformed(describe(&error)))?)
     }
 
-    /// Reads the files of credentials and keys. Sends no request.
+    /// Opens the bucket for a restore, whose requests outlast a short outage. Reads the files of
+    /// credentials and keys, and sends no request.
     pub fn open(&self) -> Result<Bucket, ConfigError> {
-        Ok(Bucket::open(&self.settings)?)
+        Ok(Bucket::open(&Settings {
+            is_patient: true,
+            ..self.settings.clone()
+        })?)
     }
 
     pub(super) fn validate(
@@ -61,6 +70,18 @@ impl BucketConfig {
                 "must be the id of the lost cluster, which is also the name of its folder in the bucket",
             )
         })?;
+        // A relative time would differ among the brokers.
+        let at =
+            given(&bucket.recover_at).map(|text| text.trim_start_matches('@').parse::<jiff::Timestamp>());
+        let at = at.transpose().map_err(|_| {
+            invalid(
+                "bucket.recover_at",
+                "must be a time with its zone, such as 2026-11-30T14:00Z",
+            )
+        })?;
+        if at.is_some() && recovers.is_none() {
+            return Err(invalid("bucket.recover_at", "needs bucket.recover (--recover)"));
+        }
         let Some(url) = given(&bucket.url) else {
             return match recovers {
                 Some(_) => Err(invalid("bucket.recover", "needs bucket.url (--bucket)")),
@@ -93,12 +114,15 @@ impl BucketConfig {
                 .filter(|path| path != "none")
                 .map(Into::into),
             request_timeout: Duration::from_millis(bucket.timeout_ms),
+            is_patient: false,
         };
         settings.validate()?;
         Ok(Some(Self {
             settings,
             interval: Duration::from_millis(bucket.interval_ms),
+            history: time_or_off("bucket.history", &bucket.history)?.unwrap_or_default(),
             recovers,
+            recovers_at_ms: at.map(jiff::Timestamp::as_millisecond),
             accepts_loss: bucket.accept_loss,
             keep_free_bytes: bucket.keep_free.map(|size| size.as_u64()),
         }))
@@ -121,6 +145,12 @@ mod tests {
             ("bucket.url = '/b'\nsecurity.certs = 'c'", "bucket.key_file"),
             ("bucket = { url = '/b', interval_ms = 0 }", "bucket.interval_ms"),
             ("bucket = { url = '/b', recover = 'yes' }", "bucket.recover"),
+            ("bucket = { url = '/b', history = '1' }", "bucket.history"),
+            ("bucket = { url = '/b', recover_at = '-1h' }", "bucket.recover_at"),
+            (
+                "bucket = { url = '/b', recover_at = '2026-11-30T14:00Z' }",
+                "needs bucket.recover",
+            ),
         ] {
             let error = validated(text).unwrap_err().to_string();
             assert!(error.contains(key), "{error}");

@@ -254,10 +254,14 @@ pub struct Bucket {
     pub keep_free: Option<ByteSize>,
     /// Time between restore points.
     pub interval_ms: u64,
+    /// Time for which restore points stay, such as "7d", or "off".
+    pub history: String,
     /// Deadline of one request.
     pub timeout_ms: u64,
     /// The id of a lost cluster, from whose restore point an empty data directory is filled.
     pub recover: String,
+    /// That recovery takes the last point up to this time. Empty means the newest.
+    pub recover_at: String,
     /// True if that recovery goes on although records are missing.
     pub accept_loss: bool,
     /// The store's own settings, such as its endpoint.
@@ -274,7 +278,9 @@ impl Default for Bucket {
             memory: ByteSize(settings.memory_bytes),
             interval_ms: BUCKET_INTERVAL.as_millis() as u64,
             timeout_ms: settings.request_timeout.as_millis() as u64,
+            history: "1d".to_owned(),
             recover: String::new(),
+            recover_at: String::new(),
             keep_free: None,
             accept_loss: false,
             options: BTreeMap::new(),

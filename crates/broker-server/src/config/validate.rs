@@ -106,7 +106,7 @@ pub(super) fn validate(raw: &RawConfig) -> Result<Config, ConfigError> {
         bucket: BucketConfig::validate(raw)?,
         voters,
         auto_finalize: raw.cluster.auto_finalize,
-        replace_after: replace_after(&raw.cluster.replace_after)?,
+        replace_after: time_or_off("cluster.replace_after", &raw.cluster.replace_after)?,
         client_listeners,
         kafka_listeners,
         kafka: KafkaSettings {
@@ -388,7 +388,8 @@ fn topic_defaults(raw: &RawConfig) -> Result<TopicDefaults, ConfigError> {
     })
 }
 
-fn replace_after(text: &str) -> Result<Option<Duration>, ConfigError> {
+/// Parses a duration, or `off`.
+pub(super) fn time_or_off(key: &'static str, text: &str) -> Result<Option<Duration>, ConfigError> {
     if text == "off" {
         return Ok(None);
     }
@@ -398,7 +399,7 @@ fn replace_after(text: &str) -> Result<Option<Duration>, ConfigError> {
     match time.map(Duration::try_from) {
         Ok(Ok(time)) if allowed.contains(&time) => Ok(Some(time)),
         _ => Err(invalid(
-            "cluster.replace_after",
+            key,
             "must be a duration from 1s to 365d, such as `30m`, or `off`",
         )),
     }

@@ -9,8 +9,12 @@ use tidelog_metadata::DbError;
 use tidelog_storage::OpenError;
 use tidelog_types::{BrokerId, ClusterId};
 
+use crate::config::ConfigError;
+
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
+    #[error(transparent)]
+    Config(#[from] ConfigError),
     #[error(transparent)]
     Find(#[from] FindError),
     #[error(transparent)]

@@ -1,35 +1,42 @@
 //! Passes the bucket on to a cluster that is recovered from data directories (R38).
 
+use std::time::Duration;
+
 use tidelog_archive::points::find::{self, FindError, Query};
 use tidelog_broker::points::PointBucket;
 use tidelog_bucket::Bucket;
 use tidelog_cluster::ClusterImage;
 use tidelog_cluster::recovery::Recovery;
 
+use super::silence::Silence;
+
 /// The old cluster's folder in the bucket.
 pub struct Handover {
     store: PointBucket,
-    /// False if the folder is missing.
-    pub has_point: bool,
+    /// `None` if the folder is missing.
+    pub silence: Option<Silence>,
     /// Time of a restore point that is newer than the directory, in milliseconds since 1970.
     pub newer_point_ms: Option<i64>,
 }
 
 impl Handover {
-    pub async fn read(bucket: Bucket, old: &ClusterImage) -> Result<Self, FindError> {
+    pub async fn read(bucket: Bucket, old: &ClusterImage, interval: Duration) -> Result<Self, FindError> {
         let store = PointBucket::new(bucket);
         let query = Query {
             cluster: old.cluster_id,
             ..Query::default()
         };
-        let point = match find::find(&store, query).await {
+        let source = match find::find(&store, query).await {
             Err(FindError::NoPoint) => None,
-            source => Some(source?.point),
+            source => Some(source?),
         };
         Ok(Self {
+            silence: source
+                .as_ref()
+                .map(|source| Silence::of(&store, source, interval)),
             store,
-            has_point: point.is_some(),
-            newer_point_ms: point
+            newer_point_ms: source
+                .map(|source| source.latest.1)
                 .filter(|point| point.image.index > old.index)
                 .map(|point| point.cut_ms),
         })
@@ -37,13 +44,13 @@ impl Handover {
 
     /// Stops the old cluster's use of the bucket, and lets the new one delete in its folder.
     pub async fn complete(self, old: &ClusterImage, new: &mut Recovery) -> Result<(), FindError> {
-        if !self.has_point || self.newer_point_ms.is_some() {
+        if self.silence.is_none() || self.newer_point_ms.is_some() {
             new.renew_archives();
         }
         if let Some((from, to)) = old
             .cluster_id
             .zip(new.image.cluster_id)
-            .filter(|_| self.has_point)
+            .filter(|_| self.silence.is_some())
         {
             let notice = find::supersede(&self.store, from, to).await?;
             find::inherit(&mut new.image, old, Some(notice), None);

@@ -9,11 +9,13 @@ mod directory;
 mod error;
 mod handover;
 mod plan;
+mod silence;
 pub(crate) mod start;
 
 pub use directory::{NoListener, is_unused};
 pub use error::RestoreError;
 pub use handover::Handover;
 pub use plan::Plan;
+pub use silence::Silence;
 pub use tidelog_archive::objects::FailureKind;
 pub use tidelog_archive::points::find::{FindError, Query};

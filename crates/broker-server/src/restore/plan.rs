@@ -1,20 +1,26 @@
 //! The cluster that a restore point becomes. All brokers arrive at the same plan by themselves.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use tidelog_archive::objects::{BucketError, Folder, Folders as _};
+use tidelog_archive::objects::BucketError;
 use tidelog_archive::points::find::{self, FindError, Query, Source};
-use tidelog_archive::points::{Point, Store as _, restore};
+use tidelog_archive::points::history::{self, Kept, Opened};
+use tidelog_archive::points::{Point, is_lost, restore, verify};
 use tidelog_broker::points::PointBucket;
 use tidelog_bucket::Bucket;
 use tidelog_cluster::recovery::{self, Survivors};
 use tidelog_cluster::{ClusterImage, census};
+use tidelog_types::bucket::RestorePoint;
 use tidelog_types::{BrokerId, TopicIdPartition};
 
 use super::error::RestoreError;
+use super::silence::Silence;
 
-const LISTINGS_AT_ONCE: usize = 16;
+const READS_AT_ONCE: usize = 8;
+/// Number of earlier points that are tried for a whole one.
+const MAX_CANDIDATES: usize = 10;
 
 pub struct Plan {
     pub(super) store: PointBucket,
@@ -49,7 +55,7 @@ impl Plan {
     }
 
     fn new(store: PointBucket, source: Source, chosen: BTreeSet<BrokerId>) -> Result<Self, RestoreError> {
-        let (point, old) = (&source.point, restore::image(&source.point));
+        let (point, old) = (&source.chosen.point, restore::image(&source.chosen.point));
         if let Some(unknown) = chosen.iter().find(|id| old.broker(**id).is_none()) {
             return Err(RestoreError::UnknownBroker(*unknown));
         }
@@ -66,7 +72,7 @@ impl Plan {
         let others = brokers.iter().copied().filter(|id| *id != founder).collect();
         let survivors = Survivors { founder, others };
         let mut image = recovery::recover(&old, &point.voters, &survivors, source.successor).image;
-        find::inherit(&mut image, &old, source.notice, Some(source.name));
+        source.bequeath(&mut image);
         census::begin(
             &mut image,
             &survivors,
@@ -83,45 +89,100 @@ impl Plan {
     }
 
     pub fn point(&self) -> &Point {
-        &self.source.point
+        &self.source.chosen.point
+    }
+
+    /// `interval` counts for a point that does not name its own.
+    pub fn silence(&self, interval: Duration) -> Silence {
+        Silence::of(&self.store, &self.source, interval)
     }
 
     /// Returns the partitions that lack acknowledged records, by the reason. It lists objects, so
-    /// only the restore itself finds a damaged one.
+    /// it misses a damaged one.
     pub async fn losses(&self) -> Result<BTreeMap<String, Vec<String>>, RestoreError> {
-        let (point, mut packs) = (self.point(), BTreeSet::new());
-        let clusters: BTreeSet<_> = point.packs.keys().map(|pack| pack.cluster).collect();
-        for cluster in clusters {
-            self.store
-                .objects()
-                .list(Folder::Packs(cluster), &mut |pack| packs.extend([pack.name]))
-                .await?;
+        Ok(self.losses_of(&self.source.chosen).await?)
+    }
+
+    async fn losses_of(&self, opened: &Opened) -> Result<BTreeMap<String, Vec<String>>, BucketError> {
+        let (point, mut losses) = (&opened.point, BTreeMap::<_, Vec<_>>::new());
+        let mut note = |id, reason: &str| losses.entry(reason.to_owned()).or_default().push(self.name(id));
+        for (id, lag) in point.behind() {
+            note(id, &lag.to_string());
         }
-        let checks = stream::iter(&point.rows).map(async |(id, row)| {
-            let is_whole = row
-                .pieces
-                .iter()
-                .all(|piece| packs.contains(&piece.pack.object()))
-                && (row.archive.live_segment().is_none()
-                    || restore::has_segments(&self.store, point, *id).await?);
-            Ok::<_, BucketError>(
-                (!is_whole).then(|| (*id, "an object is missing from the bucket".to_owned())),
-            )
-        });
-        let missing: Vec<_> = checks.buffered(LISTINGS_AT_ONCE).try_collect().await?;
-        let behind = point.behind().map(|(id, lag)| (id, lag.to_string()));
-        let mut losses = BTreeMap::<_, Vec<_>>::new();
-        for (id, reason) in behind.chain(missing.into_iter().flatten()) {
-            losses.entry(reason).or_default().push(self.name(id));
+        for id in verify::incomplete(&self.store, point).await? {
+            note(id, "an object is missing from the bucket");
+        }
+        // Nobody misses a topic that is erased as a whole.
+        let is_missed = |id: &&TopicIdPartition| {
+            opened.erased.contains(&id.topic_id) && self.source.latest.1.topic(id.topic_id).is_some()
+        };
+        for id in point.rows.keys().filter(is_missed) {
+            note(*id, "a later erasure has taken all its records out of this point");
         }
         Ok(losses)
     }
 
-    /// Returns the topics that come back empty, because they had opted out of the bucket.
+    /// Returns the error for a loss that the operator has not accepted.
+    pub async fn refusal(&self, loss: String) -> RestoreError {
+        let whole_ms = self.earlier_whole_ms().await.unwrap_or_default();
+        let time = whole_ms.and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
+        RestoreError::Loss(match time {
+            Some(time) => format!(
+                "{loss}. An earlier point is whole: restore it with --at {time}, or with bucket.recover_at"
+            ),
+            None => loss,
+        })
+    }
+
+    /// Returns the time of the newest earlier point without losses.
+    pub async fn earlier_whole_ms(&self) -> Result<Option<i64>, RestoreError> {
+        let is_candidate = |kept: &&Kept| kept.is_whole && kept.cut_ms < self.point().cut_ms;
+        for kept in self
+            .kept()
+            .await?
+            .iter()
+            .rev()
+            .filter(is_candidate)
+            .take(MAX_CANDIDATES)
+        {
+            match history::open(&self.store, &self.source.latest.1.history, kept.name).await {
+                Ok(opened) if self.losses_of(&opened).await?.is_empty() => return Ok(Some(kept.cut_ms)),
+                Err(error) if !is_lost(&error) => return Err(error.into()),
+                _ => {}
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns all points of the history, oldest first.
+    pub async fn history(&self) -> Result<Vec<RestorePoint>, RestoreError> {
+        Ok(history::describe(
+            &self.source.latest.1.history,
+            &self.kept().await?,
+        ))
+    }
+
+    async fn kept(&self) -> Result<Vec<Kept>, BucketError> {
+        history::kept(&self.store, self.source.latest.0, &self.source.latest.1).await
+    }
+
+    /// Reads all objects of the point. Returns each missing or damaged one, with its partition.
+    /// `progress` gets the size of each read.
+    pub async fn verify(&self, progress: &impl Fn(u64)) -> Result<Vec<(String, String)>, RestoreError> {
+        let reads = stream::iter(self.point().rows.keys()).map(async |id| {
+            let faults = verify::read_all(&self.store, self.point(), *id, progress).await?;
+            Ok::<_, BucketError>(Vec::from_iter(
+                faults.into_iter().map(|fault| (self.name(*id), fault.text)),
+            ))
+        });
+        Ok(reads.buffered(READS_AT_ONCE).try_concat().await?)
+    }
+
+    /// Returns the topics that come back empty: they had opted out of the bucket, or are erased.
     pub fn empty_topics(&self) -> Vec<String> {
         let topics = self.image.topics_by_name(None);
         topics
-            .filter(|topic| !topic.configs.uses_bucket())
+            .filter(|topic| !topic.configs.uses_bucket() || self.source.chosen.erased.contains(&topic.id))
             .map(|topic| topic.name.to_string())
             .collect()
     }

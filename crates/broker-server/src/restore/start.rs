@@ -17,27 +17,26 @@ use super::error::RestoreError;
 use super::plan::Plan;
 use crate::config::Config;
 
-/// A cluster counts as lost after this many intervals without a restore point.
-const SILENT_INTERVALS: u32 = 2;
 /// Further time for a running cluster that has just lost this broker.
 const FAILOVER: Duration = Duration::from_secs(10);
-const LOOKS: u32 = 20;
+/// The founder's notice comes first by this time, because some stores limit the writes to a name.
+const HEAD_START: Duration = Duration::from_secs(2);
 
 /// Restores the data directory if that is due. Refuses one whose restore has not ended.
-pub(crate) async fn prepare(config: &Config, bucket: Option<Bucket>) -> Result<(), RestoreError> {
+pub(crate) async fn prepare(config: &Config) -> Result<(), RestoreError> {
     let dir = config.data_dir.as_path();
-    if let Some((settings, bucket)) = config.bucket.as_ref().zip(bucket)
+    if let Some(settings) = &config.bucket
         && let Some(lost) = settings.recovers
     {
         if !is_unused(dir) {
             return check_recovered(dir, lost);
         }
-        let silence = settings.interval * SILENT_INTERVALS;
-        match find(&bucket, lost).await {
+        let bucket = settings.open()?;
+        match find(&bucket, lost, settings.recovers_at_ms).await {
             Err(RestoreError::Find(FindError::Superseded { successor, .. })) => {
                 // Otherwise the empty brokers would form an empty cluster.
-                let newest = find(&bucket, successor).await?;
-                if !writes_points(&bucket, &newest, silence + FAILOVER).await? {
+                let newest = find(&bucket, successor, None).await?;
+                if !writes_points(&newest, settings.interval, FAILOVER).await? {
                     return Err(RestoreError::SuccessorLost(successor));
                 }
                 tracing::warn!(
@@ -46,11 +45,8 @@ pub(crate) async fn prepare(config: &Config, bucket: Option<Bucket>) -> Result<(
             }
             plan => {
                 let plan = plan?;
-                let age_ms = jiff::Timestamp::now()
-                    .as_millisecond()
-                    .saturating_sub(plan.point().cut_ms);
-                let rest = silence.saturating_sub(Duration::from_millis(age_ms.max(0).unsigned_abs()));
-                if writes_points(&bucket, &plan, rest).await? {
+                let further = HEAD_START * u32::from(plan.founder != config.broker_id);
+                if writes_points(&plan, settings.interval, further).await? {
                     return Err(RestoreError::NotLost(lost));
                 }
                 restore(config, plan, settings.accepts_loss).await?;
@@ -63,30 +59,23 @@ pub(crate) async fn prepare(config: &Config, bucket: Option<Bucket>) -> Result<(
     Ok(())
 }
 
-async fn find(bucket: &Bucket, cluster: ClusterId) -> Result<Plan, RestoreError> {
+async fn find(bucket: &Bucket, cluster: ClusterId, at_ms: Option<i64>) -> Result<Plan, RestoreError> {
     let query = Query {
         cluster: Some(cluster),
-        ..Query::default()
+        trial: None,
+        at_ms,
     };
     Plan::find(bucket.clone(), query, BTreeSet::new()).await
 }
 
-/// True if the cluster of `plan` writes another point within this time. Its addresses would prove
-/// nothing, because the restoring brokers may have them now.
-async fn writes_points(bucket: &Bucket, plan: &Plan, within: Duration) -> Result<bool, RestoreError> {
-    let known = plan.source.name;
-    if plan.source.is_taken || within.is_zero() {
-        return Ok(false);
-    }
-    tracing::info!(cluster = %known.cluster, seconds = within.as_secs(), "waiting to see whether that cluster still writes restore points");
-    for _ in 0..LOOKS {
-        tokio::time::sleep(within / LOOKS).await;
-        let source = find(bucket, known.cluster).await?.source;
-        if source.is_taken || source.name != known {
-            return Ok(!source.is_taken);
-        }
-    }
-    Ok(false)
+/// True if the cluster of `plan` writes another point. Its addresses would prove nothing, because
+/// the restoring brokers may have them now.
+async fn writes_points(plan: &Plan, interval: Duration, further: Duration) -> Result<bool, RestoreError> {
+    let mut silence = plan.silence(interval);
+    silence.length = silence.length.max(2 * interval) + further;
+    let (cluster, seconds) = (plan.source.cluster(), silence.length.as_secs());
+    tracing::info!(%cluster, seconds, "waiting to see whether that cluster still writes restore points");
+    Ok(silence.is_broken().await?)
 }
 
 async fn restore(config: &Config, plan: Plan, accepts_loss: bool) -> Result<(), RestoreError> {
@@ -98,7 +87,7 @@ async fn restore(config: &Config, plan: Plan, accepts_loss: bool) -> Result<(), 
             names[0]
         );
         if !accepts_loss {
-            return Err(RestoreError::Loss(loss));
+            return Err(plan.refusal(loss).await);
         }
         tracing::warn!("{loss}");
     }

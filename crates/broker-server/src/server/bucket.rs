@@ -1,6 +1,7 @@
 //! Opens the bucket, and starts the work on it.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use tidelog_broker::partition::ReplicaManager;
 use tidelog_broker::points::Points;
@@ -37,7 +38,7 @@ pub(super) async fn open(
             .as_ref()
             .map(|own| Bucket::open_with(&own.settings, &resources));
         let bucket = bucket.transpose().map_err(ConfigError::from)?;
-        Handle::current().block_on(restore::start::prepare(&config, bucket.clone()))?;
+        Handle::current().block_on(restore::start::prepare(&config))?;
         Ok(bucket)
     });
     opened.await?
@@ -54,11 +55,16 @@ pub(super) fn start(
     if let Some((bucket, own)) = bucket.clone().zip(config.bucket.as_ref()) {
         replicas.set_bucket(bucket, own.keep_free_bytes);
     }
-    let interval = config
-        .bucket
-        .as_ref()
-        .map_or(raw::BUCKET_INTERVAL, |bucket| bucket.interval);
-    let points = Points::new(metadata.clone(), Arc::clone(replicas), bucket.clone(), interval);
+    let own = config.bucket.as_ref();
+    let (interval, history) = own.map_or((raw::BUCKET_INTERVAL, Duration::ZERO), |own| {
+        (own.interval, own.history)
+    });
+    let points = Points::new(
+        metadata.clone(),
+        Arc::clone(replicas),
+        bucket.clone(),
+        (interval, history),
+    );
     tasks.spawn(stop.clone().run_until_cancelled_owned(points.clone().run()));
     tasks.spawn(Arc::clone(replicas).tier(metadata.clone(), stop.clone()));
     let service = BucketService::new(

@@ -309,6 +309,7 @@ impl Server {
 
         metrics.register_stages(replicas.stages());
         let (points, bucket) = bucket::start(&config, bucket, &metadata, &replicas, (&tasks, &stop_clients));
+        points.look_for_successor().await;
         let links = Links::start(&replicas, metadata.peers().clone(), stop.child_token());
 
         let (hanging_now, hanging) = watch::channel(None);

@@ -14,6 +14,8 @@ pub struct BucketSummary {
     /// Time of the newest restore point, in milliseconds since 1970.
     pub point_ms: Option<i64>,
     pub point_age_ms: Option<u64>,
+    /// Time of the oldest restore point that is kept.
+    pub oldest_point_ms: Option<i64>,
     pub stored_bytes: u64,
     /// Size of the records that are in no segment yet.
     pub backlog_bytes: u64,
@@ -37,6 +39,7 @@ pub fn summary(figures: &Figures) -> Option<BucketSummary> {
         url: newest.url.clone(),
         point_ms: newest.point_ms,
         point_age_ms: newest.point_age.map(|age| age.as_millis() as u64),
+        oldest_point_ms: newest.oldest_point_ms,
         stored_bytes: newest.stored_bytes,
         backlog_bytes: reports(figures).map(|(_, report)| report.backlog_bytes).sum(),
     })
@@ -147,6 +150,7 @@ mod tests {
             url: url.to_owned(),
             point_ms: Some(point_ms.into()),
             point_age: Some(Duration::from_millis(100 - u64::from(point_ms))),
+            oldest_point_ms: None,
             stored_bytes: 2 * u64::from(point_ms),
             backlog_bytes: 7,
             cache_bytes: 0,
@@ -162,6 +166,7 @@ mod tests {
             url: "/b".to_owned(),
             point_ms: Some(90),
             point_age_ms: Some(10),
+            oldest_point_ms: None,
             stored_bytes: 180,
             backlog_bytes: 21,
         };

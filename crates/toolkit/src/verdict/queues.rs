@@ -193,7 +193,8 @@ fn long_hold(queue: &QueueSummary, age_ms: i64) -> HealthFinding {
     let effect = format!(
         "its oldest unfinished record is {age} old (over twice retention.ms), so its topics keep growing"
     );
-    let action = "process or purge its old records and dead letters, or set share.retention.hold=false";
+    let action = "process its old records, and redrive its dead letters. To lose them instead, purge the queue or set \
+         share.retention.hold=false";
     let title = format!("Queue \"{name}\" holds back retention");
     HealthFinding {
         brief: format!("queue \"{name}\" holds back retention: {effect}; {action}"),

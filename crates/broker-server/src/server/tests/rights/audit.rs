@@ -14,6 +14,7 @@ const QUIET: &str = "Describe List Get Find Metadata Check Inspect Peek Locate R
 /// These write a line for a change, but their rows change nothing.
 const WITHOUT_EFFECT: &str = "Queues.FreeLocks Queues.Redrive Queues.RedriveByReason Transactions.Abort \
     Transactions.AbortHanging Admin.ClaimBucket Admin.CloseConnections Admin.MovePartitions \
+    Admin.RefillPartitions Admin.ResumeRetention \
     DeleteShareGroupOffsets WriteTxnMarkers AlterPartitionReassignments AlterUserScramCredentials \
     DeleteAcls UnregisterBroker UpdateFeatures AlterConfigs IncrementalAlterConfigs";
 
