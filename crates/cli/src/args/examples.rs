@@ -464,6 +464,31 @@ const EXAMPLES: &[(&str, &str)] = &[
   tidelog bucket status --wait 3m",
     ),
     (
+        "bucket points",
+        "  tidelog bucket points
+  tidelog bucket points --from s3://logs/prod --bucket-credentials env",
+    ),
+    (
+        "bucket verify",
+        "  tidelog bucket verify --from s3://logs/prod --bucket-credentials env
+  tidelog bucket verify --from /mnt/bucket --at -3h",
+    ),
+    (
+        "bucket restore",
+        "  tidelog bucket restore orders --at -10m --as orders-before
+  tidelog bucket restore orders --at 2026-11-30T14:00Z --as orders-before",
+    ),
+    (
+        "bucket refill",
+        "  tidelog bucket refill
+  tidelog bucket refill orders",
+    ),
+    (
+        "bucket resume-retention",
+        "  tidelog bucket resume-retention --dry-run
+  tidelog bucket resume-retention",
+    ),
+    (
         "bucket claim",
         "  tidelog bucket claim
   tidelog bucket claim --yes",
@@ -471,6 +496,7 @@ const EXAMPLES: &[(&str, &str)] = &[
     (
         "recover",
         "  tidelog recover data --from s3://logs/prod --bucket-credentials env --dry-run
+  tidelog recover drill --from /mnt/bucket --at -2h --trial
   tidelog recover /var/lib/tidelog --dry-run
   tidelog recover /var/lib/tidelog --with 2
   tidelog recover /var/lib/tidelog --join 6f1c2a9e-3b7d-4c58-9a41-0d2e8b5f7c63",

@@ -12,6 +12,7 @@ use serde::Serialize;
 use sha2::{Digest, Sha256};
 use tidelog_broker_server::offline::{Reach, SavedMetadata};
 use tidelog_broker_server::read_topic_names;
+use tidelog_cluster::ClusterImage;
 use tidelog_log::StoredPartition;
 use tidelog_record::{Batch, MAX_OPENED_BYTES};
 use tidelog_storage::{ReadOnlyStore, RocksStore};
@@ -210,7 +211,8 @@ fn dump(flags: &DumpFlags) -> Result<()> {
     let mut out = output::pieces();
     let wide = flags.output.output == OutputFormat::Wide;
     let mut columns = batch_columns(wide);
-    for (partition, topic) in chosen(&store, &flags.place)? {
+    let partitions = chosen(&store, &flags.place)?;
+    for (partition, topic) in partitions.iter().cloned() {
         let name = name_or_id(partition, topic.clone());
         // Skip data below the log start offset. Brokers physically remove that data at different
         // times, so their dumps would differ.
@@ -249,7 +251,46 @@ fn dump(flags: &DumpFlags) -> Result<()> {
     if !flags.records && flags.output.output != OutputFormat::Json {
         columns.print()?;
     }
+    if let Ok(metadata) = metadata_of(&flags.place.dir, Reach::Stored) {
+        warn_of_evicted(
+            &store,
+            metadata.image(),
+            partitions.iter().map(|(stored, _)| *stored),
+        )?;
+    }
     check_complete(&store)
+}
+
+/// Warns if the directory lacks records of these partitions because they are only in the bucket.
+/// Returns those partitions' names.
+pub(super) fn warn_of_evicted(
+    store: &ReadOnlyStore,
+    image: &ClusterImage,
+    partitions: impl IntoIterator<Item = StoredPartition>,
+) -> Result<Vec<String>> {
+    let (mut names, mut offsets) = (Vec::new(), 0);
+    for stored in partitions {
+        let id = stored.partition;
+        if let Some((topic, archive)) = image.topic(id.topic_id).zip(image.archive(id))
+            && archive.is_evictable
+            && let count @ 1.. = store
+                .load(stored.local)?
+                .log_start
+                .0
+                .saturating_sub(archive.start.0)
+        {
+            names.push(format!("{}-{}", topic.name, id.partition));
+            offsets += count as usize;
+        }
+    }
+    if !names.is_empty() {
+        crate::report!(
+            "tidelog: warning: this lacks the oldest {} of {}, which only the bucket has; keep the bucket too",
+            plural(offsets, "record"),
+            super::backup::some_of(&names)
+        );
+    }
+    Ok(names)
 }
 
 /// Reads ahead for the outcomes of transactions, up to the log's end or its first damage.

@@ -78,6 +78,10 @@ pub(crate) struct Flags {
     /// Fill an empty data directory from this lost cluster's restore point first (bucket.recover)
     #[arg(long, value_name = "CLUSTER_ID")]
     recover: Option<String>,
+    /// With --recover: take the last point up to this time, such as 2026-11-30T14:00Z
+    /// (bucket.recover_at)
+    #[arg(long, value_name = "TIME")]
+    recover_at: Option<String>,
     /// The log filter, e.g. info,tidelog_broker=debug (log.filter)
     #[arg(long, value_name = "FILTER")]
     log: Option<String>,
@@ -120,6 +124,7 @@ impl Flags {
             ("broker.data_dir", &self.data_dir),
             ("broker.rack", &self.rack),
             ("bucket.recover", &self.recover),
+            ("bucket.recover_at", &self.recover_at),
             ("cluster.voters", &self.cluster),
             ("listeners.http.bind", &self.http_listen),
             ("listeners.sqs", &self.sqs_listen),

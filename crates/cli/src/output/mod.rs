@@ -123,6 +123,11 @@ pub(crate) fn moment(ms: i64) -> String {
     moment.map_or_else(|_| ms.to_string(), |moment| moment.to_string())
 }
 
+/// Formats a time with its milliseconds, so that it can be passed to `--at`.
+pub(crate) fn exact_moment(ms: i64) -> String {
+    Timestamp::from_millisecond(ms).map_or_else(|_| ms.to_string(), |moment| format!("{moment:.3}"))
+}
+
 /// Formats numbers for one table cell, separated by commas.
 pub(crate) fn join(numbers: &[u32]) -> String {
     if numbers.is_empty() {

@@ -70,6 +70,8 @@ struct BackupOutput {
     absent: Vec<String>,
     /// The partitions whose replica was out of sync.
     behind: Vec<String>,
+    /// The partitions whose oldest records are only in the bucket.
+    evicted: Vec<String>,
 }
 
 /// Runs the command.
@@ -148,7 +150,7 @@ pub(crate) fn run(flags: &Flags) -> Result<()> {
     };
     destination.complete()?;
 
-    let image = moment.metadata.image();
+    let (image, copy) = (moment.metadata.image(), log::open(&destination.latest())?);
     let shown = BackupOutput {
         path: destination.latest(),
         metadata_position: moment.metadata.position(),
@@ -156,6 +158,7 @@ pub(crate) fn run(flags: &Flags) -> Result<()> {
         copied_bytes,
         absent: moment::absent(image, owner.broker),
         behind: moment::behind(image, owner.broker),
+        evicted: log::warn_of_evicted(&copy, image, copy.partitions())?,
     };
     for (names, why) in [(&shown.absent, "does not hold"), (&shown.behind, "is behind in")] {
         if !names.is_empty() {

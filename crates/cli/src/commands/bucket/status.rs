@@ -137,6 +137,7 @@ mod tests {
                 url: String::new(),
                 point_ms: Some(2),
                 point_age_ms: Some(0),
+                oldest_point_ms: None,
                 stored_bytes: 0,
                 backlog_bytes: 0,
             },

@@ -127,7 +127,7 @@ impl Plan {
             let mut pairs: Vec<_> = added.map(|to| (leaving.next(), Some(to))).collect();
             if one.leader.is_none() && (!pairs.is_empty() || leaving.clone().next().is_some()) {
                 bail!(
-                    "{}-{} cannot move, because it has no leader; start broker {}, or delete the topic",
+                    "{}-{} cannot move, because it has no leader; start broker {}, or give up its records and delete the topic",
                     one.topic,
                     one.partition,
                     crate::output::join(&one.from).replace(',', " or ")

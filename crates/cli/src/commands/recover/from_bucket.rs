@@ -3,23 +3,20 @@
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::time::Duration;
 
-use anyhow::{Result, anyhow, ensure};
+use anyhow::{Result, ensure};
 use bytesize::ByteSize;
 use serde::Serialize;
-use tidelog_broker_server::restore::{FailureKind, FindError, Plan, Query, RestoreError, is_unused};
+use tidelog_broker_server::restore::{Plan, Query, RestoreError, is_unused};
 use tidelog_types::{BrokerId, ClusterId, plural};
 use uuid::Uuid;
 
-use super::{Flags, refuse_living_cluster};
+use super::{Flags, await_silence, refuse_living_cluster};
 use crate::commands::backup::some_of;
+use crate::commands::bucket::{find_point, reporting};
 use crate::commands::{confirm, runtime};
 use crate::exit::{Exit, Failure};
 use crate::output::{self, OutputFormat, join};
-
-const FIRST_REPORT: Duration = Duration::from_secs(1);
-const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The JSON output.
 #[derive(Debug, Serialize)]
@@ -33,7 +30,9 @@ struct Preview {
     queues: usize,
     /// The partitions that lack acknowledged records, by the reason.
     losses: BTreeMap<String, Vec<String>>,
-    /// The topics that had opted out of the bucket.
+    /// The time of the newest earlier point that has no losses, if this one has some.
+    earlier_whole_point_ms: Option<i64>,
+    /// The topics that had opted out of the bucket, or are erased.
     empty_topics: Vec<String>,
 }
 
@@ -42,24 +41,35 @@ pub(super) fn run(flags: &Flags, url: &str) -> Result<()> {
 }
 
 async fn restore(flags: &Flags, url: &str) -> Result<()> {
-    let plan = reporting(find(flags, url), || format!("reading {url}")).await?;
+    let query = Query {
+        cluster: flags.cluster_id.map(ClusterId),
+        trial: flags.trial.then(|| Uuid::new_v4().as_u64_pair().0),
+        at_ms: flags.at,
+    };
+    let chosen = flags
+        .with
+        .iter()
+        .map(|id| broker_id(*id))
+        .collect::<Result<_>>()?;
+    let (plan, interval) = find_point(&flags.bucket_access, url, query, chosen).await?;
     let mut shown = Preview::of(&plan, flags).await?;
     if flags.dry_run {
         return output::done(flags.output.output, &shown, "nothing was changed (dry run)");
     }
     directories(flags, &plan)?;
     if !(flags.force || flags.trial || plan.source.is_taken) {
-        refuse_living_cluster(&plan.point().image, &plan.point().voters)?;
+        refuse_living_cluster(&plan.source.latest.1.image, &plan.source.latest.1.voters)?;
     }
     if !flags.trial {
         confirm::ask(
             flags.confirm,
             "Create a new cluster, and take the bucket from the old one?",
         )?;
+        await_silence(flags, &plan.silence(interval)).await?;
     }
-    let previewed = plan.source.name;
+    let previewed = plan.source.chosen.name;
     let plan = reporting(plan.take_over(), || format!("writing to {url}")).await?;
-    if plan.source.name != previewed {
+    if plan.source.chosen.name != previewed {
         shown = Preview::of(&plan, flags).await?;
     }
     for (broker, dir) in directories(flags, &plan)? {
@@ -94,47 +104,6 @@ async fn restore(flags: &Flags, url: &str) -> Result<()> {
     output::done(flags.output.output, &shown, &sentence)
 }
 
-async fn find(flags: &Flags, url: &str) -> Result<Plan> {
-    let config = flags
-        .bucket_access
-        .load(Some(url))?
-        .expect("a URL gives a bucket or an error");
-    ensure!(
-        !config.settings.is_missing_directory(),
-        Failure::new(Exit::NotFound, format!("the directory {url} does not exist"))
-    );
-    let query = Query {
-        cluster: flags.cluster_id.map(ClusterId),
-        trial: flags.trial.then(|| Uuid::new_v4().as_u64_pair().0),
-        ..Query::default()
-    };
-    let chosen = flags
-        .with
-        .iter()
-        .map(|id| broker_id(*id))
-        .collect::<Result<_>>()?;
-    Plan::find(config.open()?, query, chosen)
-        .await
-        .map_err(|error| match error {
-            RestoreError::Find(FindError::Several(_)) => {
-                Failure::usage(format!("{error} with --cluster-id")).into()
-            }
-            RestoreError::Find(FindError::NoPoint) | RestoreError::UnknownBroker(_) => {
-                Failure::new(Exit::NotFound, error.to_string()).into()
-            }
-            RestoreError::Find(FindError::Bucket(failure)) => match failure.kind {
-                FailureKind::Damaged => {
-                    anyhow!("{failure}; put back an intact copy, or move it away if its folder has an earlier point")
-                }
-                FailureKind::Forbidden if flags.cluster_id.is_none() => {
-                    anyhow!("{failure}. To skip other clusters' folders, pass --cluster-id")
-                }
-                _ => failure.into(),
-            },
-            other => other.into(),
-        })
-}
-
 fn broker_id(id: u32) -> Result<BrokerId> {
     BrokerId::new(id).ok_or_else(|| Failure::usage(format!("{id} is not a broker id")).into())
 }
@@ -157,37 +126,36 @@ fn directories(flags: &Flags, plan: &Plan) -> Result<Vec<(BrokerId, PathBuf)>> {
     Ok(all)
 }
 
-/// Awaits `work`, and reports on it if that takes long.
-pub(super) async fn reporting<T>(work: impl Future<Output = T>, text: impl Fn() -> String) -> T {
-    let (mut work, mut pause) = (Box::pin(work), FIRST_REPORT);
-    loop {
-        if let Ok(result) = tokio::time::timeout(pause, &mut work).await {
-            return result;
-        }
-        crate::report!("tidelog: {}", text());
-        pause = REPORT_INTERVAL;
-    }
-}
-
 impl Preview {
     /// Prints the preview. Fails if it has losses that the operator must accept.
     async fn of(plan: &Plan, flags: &Flags) -> Result<Self> {
-        let shown = Self {
+        let mut shown = Self {
             cluster_id: None,
-            old_cluster_id: plan.source.name.cluster.to_string(),
+            old_cluster_id: plan.source.cluster().to_string(),
             point_ms: plan.point().cut_ms,
             brokers: plan.brokers.iter().map(|id| id.get()).collect(),
             topics: plan.image.topics().filter(|topic| !topic.is_internal).count(),
             queues: plan.image.queues.len(),
             losses: reporting(plan.losses(), || "listing the bucket's objects".to_owned()).await?,
+            earlier_whole_point_ms: None,
             empty_topics: plan.empty_topics(),
         };
+        if !shown.losses.is_empty() {
+            let text = || "looking for an earlier point".to_owned();
+            shown.earlier_whole_point_ms = reporting(plan.earlier_whole_ms(), text).await?;
+        }
         if flags.output.output != OutputFormat::Json {
             shown.print()?;
         }
         ensure!(
             shown.losses.is_empty() || flags.accept_loss || flags.dry_run,
-            "the restore point lacks records of some partitions; pass --accept-loss to go on without them"
+            "the restore point lacks records of some partitions; {}pass --accept-loss to go on without them",
+            shown.earlier_whole_point_ms.map_or_else(String::new, |ms| {
+                format!(
+                    "restore the earlier whole one with --at {}, or ",
+                    output::exact_moment(ms)
+                )
+            })
         );
         Ok(shown)
     }
@@ -204,6 +172,12 @@ impl Preview {
         for (reason, names) in &self.losses {
             output::line(&format!("records may be missing in {}: {reason}", some_of(names)))?;
         }
+        if let Some(ms) = self.earlier_whole_point_ms {
+            output::line(&format!(
+                "the newest whole point is that of {}",
+                output::exact_moment(ms)
+            ))?;
+        }
         if !self.empty_topics.is_empty() {
             output::line(&format!(
                 "these topics are not in the bucket, and begin empty: {}",
@@ -211,7 +185,8 @@ impl Preview {
             ))?;
         }
         output::line(
-            "Everything later is undone, also deletions and revocations. Retention deletes what has expired since.",
+            "Everything later is undone, also deletions and revocations. Retention rests until `tidelog bucket \
+             resume-retention`.",
         )
     }
 }

@@ -5,7 +5,7 @@ use tidelog_broker_server::restore::Handover;
 use tidelog_cluster::ClusterImage;
 
 use super::Flags;
-use super::from_bucket::reporting;
+use crate::commands::bucket::reporting;
 use crate::exit::Failure;
 use crate::output;
 
@@ -23,20 +23,23 @@ pub(super) async fn prepare(flags: &Flags, old: &ClusterImage) -> Result<Option<
         Failure::usage("the cluster had no bucket; omit --bucket")
     );
     let url = &config.settings.url;
-    let handover = reporting(Handover::read(config.open()?, old), || format!("reading {url}")).await?;
+    let handover = reporting(Handover::read(config.open()?, old, config.interval), || {
+        format!("reading {url}")
+    })
+    .await?;
     let loss = match handover.newer_point_ms {
         Some(ms) => format!(
             "the bucket has a newer restore point, of {}; restore that with --from",
             output::moment(ms)
         ),
-        None if handover.has_point => return Ok(Some(handover)),
+        None if handover.silence.is_some() => return Ok(Some(handover)),
         None => format!(
             "{url} has no restore point of this cluster, so evicted records may be lost; check the URL"
         ),
     };
     ensure!(
         flags.accept_loss || flags.dry_run,
-        "{loss}, or pass --accept-loss"
+        "{loss}. Only --accept-loss goes on with this directory, and without those records"
     );
     crate::report!("tidelog: warning: {loss}");
     Ok(Some(handover))

@@ -10,15 +10,16 @@ mod preview;
 use std::net::{TcpStream, ToSocketAddrs as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 use tidelog_broker_server::offline::{Inventory, Reach, SAVED_FILE, SavedMetadata, fill_gaps};
-use tidelog_broker_server::restore::{Handover, NoListener};
+use tidelog_broker_server::restore::{Handover, NoListener, Silence};
 use tidelog_cluster::recovery::{self, Survivors};
 use tidelog_cluster::{ClusterImage, census};
 use tidelog_storage::{DirectoryMeta, RocksOptions, RocksStore};
+use tidelog_toolkit::moment::moment;
 use tidelog_types::{BrokerId, ClusterId};
 use uuid::Uuid;
 
@@ -26,7 +27,7 @@ use self::preview::Preview;
 use super::backup::destination::{is_in_destination, sync_folder_of, write_durably};
 use super::backup::manifest::{self, Manifest};
 use super::backup::pace::Pace;
-use super::bucket::AccessFlags;
+use super::bucket::{AccessFlags, reporting};
 use super::confirm::{self, ConfirmFlag};
 use super::log::{self, metadata_of};
 use crate::exit::{Exit, Failure};
@@ -40,9 +41,12 @@ pub(crate) struct Flags {
     /// A stopped broker's data directory, or a copy of a backup. With --from, a folder that gets a
     /// directory for each broker
     dir: PathBuf,
-    /// Restore the newest restore point of this bucket
+    /// Restore a restore point of this bucket; by default the newest
     #[arg(long, value_name = "URL", conflicts_with = "join")]
     from: Option<String>,
+    /// Take the last restore point up to this time, such as 2026-11-30T14:00Z or -1h
+    #[arg(long, value_name = "TIME", value_parser = moment, allow_hyphen_values = true, requires = "from")]
+    at: Option<i64>,
     /// Restore only this broker, with DIR as its data directory
     #[arg(long, value_name = "ID", requires = "from", conflicts_with = "trial")]
     broker: Option<u32>,
@@ -67,7 +71,7 @@ pub(crate) struct Flags {
     /// Go on although some partitions have lost acknowledged records
     #[arg(long)]
     accept_loss: bool,
-    /// Go on although a majority of the old voters' addresses accept connections
+    /// Go on although the old cluster may still run. It then takes no more writes
     #[arg(long)]
     force: bool,
     /// Join the cluster that was created from another directory, instead of creating one
@@ -140,6 +144,9 @@ fn found_cluster(flags: &Flags, backup_began_ms: Option<i64>) -> Result<()> {
         refuse_living_cluster(old.image(), &old.voters())?;
     }
     confirm::ask(flags.confirm, "Create a new cluster from this directory?")?;
+    if let Some(silence) = handover.as_ref().and_then(|handover| handover.silence.as_ref()) {
+        runtime.block_on(await_silence(flags, silence))?;
+    }
 
     let store = begin(dir, owner, &old, cluster)?;
     if let Some(handover) = handover {
@@ -224,6 +231,21 @@ fn refuse_living_cluster(old: &ClusterImage, voters: &[BrokerId]) -> Result<()> 
             join(&living)
         );
     }
+    Ok(())
+}
+
+/// Fails if the old cluster writes another restore point.
+async fn await_silence(flags: &Flags, silence: &Silence) -> Result<()> {
+    let (began, length) = (Instant::now(), silence.length);
+    let text = || {
+        let seconds = length.saturating_sub(began.elapsed()).as_secs() + 1;
+        format!("waiting {seconds} s more, to see whether the old cluster still writes restore points")
+    };
+    ensure!(
+        flags.force || !reporting(silence.is_broken(), text).await?,
+        "the old cluster still runs, because it has written a new restore point; stop its brokers, or pass \
+         --trial for a drill beside it"
+    );
     Ok(())
 }
 

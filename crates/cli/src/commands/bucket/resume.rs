@@ -1,0 +1,60 @@
+//! `tidelog bucket resume-retention`.
+
+use anyhow::Result;
+use bytesize::ByteSize;
+use clap::Args;
+use serde_json::{Map, json};
+
+use crate::args::ConnectFlags;
+use crate::commands::confirm::{self, ConfirmFlag};
+use crate::output::{self, Columns, OutputFlag, OutputFormat};
+
+#[derive(Debug, Args)]
+pub(crate) struct Flags {
+    /// Show what retention would delete, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    confirm: ConfirmFlag,
+    #[command(flatten)]
+    output: OutputFlag,
+    #[command(flatten)]
+    connect: ConnectFlags,
+}
+
+pub(super) async fn run(flags: &Flags) -> Result<()> {
+    let (admin, format) = (flags.connect.admin().await?, flags.output.output);
+    let Some(expired) = admin.preview_retention().await? else {
+        let shown = json!({"resumed": false, "expired": {}});
+        return output::done(format, &shown, "retention does not rest, so nothing was changed");
+    };
+    let (mut columns, mut topics) = (Columns::new(&["TOPIC", "EXPIRED RECORDS", "SIZE"]), Map::new());
+    for (topic, one) in &expired {
+        columns.row([
+            topic.clone(),
+            one.records.to_string(),
+            ByteSize(one.size_bytes).to_string(),
+        ]);
+        topics.insert(
+            topic.clone(),
+            json!({"records": one.records, "size_bytes": one.size_bytes}),
+        );
+    }
+    if format != OutputFormat::Json && expired.is_empty() {
+        output::line("no record has expired")?;
+    } else if format != OutputFormat::Json {
+        columns.print()?;
+    }
+    let sentence = if flags.dry_run {
+        "nothing was changed (dry run); to keep records, raise their topic's retention first"
+    } else {
+        confirm::ask(flags.confirm, "Let retention delete all expired records?")?;
+        admin.resume_retention().await?;
+        "retention deletes again"
+    };
+    output::done(
+        format,
+        &json!({"resumed": !flags.dry_run, "expired": topics}),
+        sentence,
+    )
+}
