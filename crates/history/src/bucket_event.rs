@@ -22,8 +22,8 @@ pub enum BucketEvent {
     StartRaised(TopicIdPartition, Offset),
     /// The store has a new object, with records of these topics.
     Stored(ObjectId, Vec<TopicId>),
-    /// The store has deleted objects. `makes_room` is true for segments that a broker deletes after
-    /// it found the store full.
+    /// The store has deleted objects. `makes_room` is true for segments and earlier points that a
+    /// broker deletes after it found the store full.
     Deleted {
         objects: Vec<ObjectId>,
         makes_room: bool,
@@ -56,6 +56,15 @@ pub enum BucketEvent {
     /// Another cluster has taken over the folder, and needs these objects. A claim leaves it none.
     Foreign(Vec<ObjectId>),
     Restored(Restore),
+    /// A topic opts out of the bucket, or asks that compaction erase its records.
+    Erases(TopicId),
+    /// The kept point of this round lacks an object, or a piece of it. A pack has two names: that
+    /// in the point, and that of its edition.
+    KeptLacks(u64, Vec<ObjectId>),
+    /// The history says that the kept point of this round has lost a topic's records.
+    KeptWithout(u64, TopicId),
+    /// The kept point of this round was restored again. These logs differ from the first time.
+    KeptRestored(u64, Vec<TopicIdPartition>),
     /// The cluster has healed, and has had time to delete these dead objects.
     Settled(Vec<ObjectId>),
 }

@@ -111,6 +111,7 @@ invariants! {
     B3: "the objects of the newest restore point exist",
     B4: "a restore has all that was committed before its cut, and keeps T1, T4, G15, Q1 and P36",
     B5: "a reported erasure has reached the bucket, and after healing it has no dead object",
+    B6: "every kept restore point restores what it promised, erasures aside",
 }
 
 impl fmt::Display for Invariant {

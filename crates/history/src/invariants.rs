@@ -17,6 +17,7 @@ mod b02_segments_agree;
 mod b03_point_is_whole;
 mod b04_restores_a_cut;
 mod b05_nothing_dead;
+mod b06_history_is_whole;
 mod c01_none_lost;
 mod c02_one_value;
 mod c03_no_phantom;
@@ -191,4 +192,5 @@ checks! {
     B3: b03_point_is_whole::PointIsWhole,
     B4: b04_restores_a_cut::RestoresACut,
     B5: b05_nothing_dead::NothingDead,
+    B6: b06_history_is_whole::HistoryIsWhole,
 }

@@ -264,8 +264,9 @@ pub const fn own(mutant: Mutant) -> Option<Invariant> {
         | Mutant::CutInOneStep
         | Mutant::CompactPastCut
         | Mutant::HorizonWithoutBucket => Some(Invariant::B4),
-        Mutant::KeepErasedPacks => Some(Invariant::B5),
-        Mutant::ResetWithoutProducers => Some(Invariant::P25),
+        Mutant::KeepErasedPacks | Mutant::KeepErasedHistory => Some(Invariant::B5),
+        Mutant::SweepKeptSegments | Mutant::SweepKeptPacks | Mutant::ScrubByOnePoint => Some(Invariant::B6),
+        Mutant::ResetWithoutProducers | Mutant::ScanAcrossEviction => Some(Invariant::P25),
         Mutant::SkipLocalStartCheck => Some(Invariant::C7),
         Mutant::TrustAbortsEnd => Some(Invariant::T2),
         Mutant::UploadWithinIdWindow => Some(Invariant::Q10),
@@ -306,7 +307,7 @@ pub const OF_TRANSACTIONS: [Mutant; 14] = [
 ];
 
 /// The mutants that only a run with a bucket can catch.
-pub const OF_BUCKET: [Mutant; 15] = [
+pub const OF_BUCKET: [Mutant; 21] = [
     Mutant::EvictBeforeCommit,
     Mutant::SweepUncommitted,
     Mutant::UploadUnstable,
@@ -322,6 +323,12 @@ pub const OF_BUCKET: [Mutant; 15] = [
     Mutant::SkipLocalStartCheck,
     Mutant::TrustAbortsEnd,
     Mutant::UploadWithinIdWindow,
+    Mutant::SweepKeptSegments,
+    Mutant::SweepKeptPacks,
+    Mutant::ScrubByOnePoint,
+    Mutant::KeepErasedHistory,
+    Mutant::ExpireAcrossEviction,
+    Mutant::ScanAcrossEviction,
 ];
 
 /// True if the run of this seed has what it takes to catch the mutant.

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use tidelog_archive::objects::ObjectName;
 use tidelog_cluster::{ClusterImage, archives};
 
+use crate::store::needed_by_history;
 use crate::store::observer::needed_by;
 use crate::world::World;
 
@@ -52,6 +53,7 @@ impl World {
             return objects.to_vec();
         };
         let needed = BTreeSet::from_iter(needed_by(&mut self.context.store, newest));
+        let kept = needed_by_history(&mut self.context.store);
         let existing = objects
             .iter()
             .copied()
@@ -59,7 +61,8 @@ impl World {
         existing
             .filter(|name| {
                 !may_be_committed(&image, *name)
-                    && (!needed.contains(name) || self.has_erased_records(&image, *name))
+                    && (!(needed.contains(name) || kept.contains(name))
+                        || self.has_erased_records(&image, *name))
             })
             .collect()
     }

@@ -204,6 +204,9 @@ pub struct RunStats {
     /// Points that were restored and checked.
     pub restores: u64,
     pub restores_of_transactions: u64,
+    pub restores_of_earlier_points: u64,
+    /// Packs that were written again without erased records.
+    pub editions: u64,
     pub rows_behind: u64,
     /// Rows whose tails lie in later segments.
     pub covered_rows: u64,
@@ -356,6 +359,11 @@ impl RunStats {
                 "bucket: and with transactions",
                 &mut self.restores_of_transactions,
             ),
+            (
+                "bucket: earlier points restored again",
+                &mut self.restores_of_earlier_points,
+            ),
+            ("bucket: editions of packs", &mut self.editions),
             ("bucket: rows that were behind", &mut self.rows_behind),
             ("bucket: rows covered by later segments", &mut self.covered_rows),
             ("bucket: markers and permits held", &mut self.held_markers),

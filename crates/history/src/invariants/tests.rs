@@ -13,6 +13,7 @@ mod b02_segments_agree;
 mod b03_point_is_whole;
 mod b04_restores_a_cut;
 mod b05_nothing_dead;
+mod b06_history_is_whole;
 mod c01_none_lost;
 mod c02_one_value;
 mod c03_no_phantom;
@@ -203,6 +204,7 @@ each! {
     b03_point_is_whole: B3,
     b04_restores_a_cut: B4,
     b05_nothing_dead: B5,
+    b06_history_is_whole: B6,
 }
 
 #[test]

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use tidelog_history::{EventKind, Invariant};
 use tidelog_replica::link::LinkWork;
-use tidelog_replica::{Effect, IsrProposal, LostProduces, ProducerTable};
-use tidelog_types::{ErrorCode, LeaderEpoch, Offset, ProducerState, Refusal, TopicIdPartition};
+use tidelog_replica::{Effect, IsrProposal, LostProduces, ProducerScan};
+use tidelog_types::{ErrorCode, LeaderEpoch, Offset, Refusal, TopicIdPartition};
 
 use tidelog_cluster::command::AlterPartition;
 use tidelog_cluster::ids::BrokerIncarnation;
@@ -28,10 +28,8 @@ const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub(crate) struct Rebuild {
     partition: TopicIdPartition,
-    from: Offset,
     until: Offset,
-    /// The result of the scan, once it has run.
-    found: Option<Vec<ProducerState>>,
+    scan: ProducerScan,
 }
 
 impl Process {
@@ -134,9 +132,8 @@ impl Process {
             Effect::RebuildProducers { from, until } => {
                 let rebuild = Rebuild {
                     partition: id,
-                    from,
                     until,
-                    found: None,
+                    scan: ProducerScan::new(from..until),
                 };
                 let after = context.random.micros(50, 10_000);
                 self.schedule(after, Timer::Rebuild(Box::new(rebuild)), context);
@@ -323,26 +320,30 @@ impl Process {
     /// Rebuilds the producer state by scanning a range of the log (P25). The result is delivered by
     /// a later timer, to model a background thread that reads while the replica keeps running.
     pub(super) fn rebuild(&mut self, mut rebuild: Rebuild, context: &mut Context) {
-        let Some(states) = rebuild.found.take() else {
-            rebuild.found = Some(self.scan(rebuild.partition, rebuild.from, rebuild.until));
+        if let Some(wanted) = rebuild.scan.wanted() {
+            // Only an eviction can come between two reads.
+            let max = if context.config.bucket.is_some() {
+                2
+            } else {
+                usize::MAX
+            };
+            let read = self.disk.read(rebuild.partition, wanted.start, wanted.end, max);
+            let Some(partition) = self.replicas.get(&rebuild.partition) else {
+                return;
+            };
+            let infos: Vec<_> = read.iter().map(|batch| batch.info).collect();
+            rebuild.scan.took(&infos, partition.replica.log().local_start());
             let after = context.random.micros(50, 10_000);
             return self.schedule(after, Timer::Rebuild(Box::new(rebuild)), context);
-        };
+        }
         context.history.stats.rebuilds += 1;
         let now = self.local(context);
         if let Some(partition) = self.replicas.get_mut(&rebuild.partition) {
-            let effects = partition.replica.producers_rebuilt(rebuild.until, states, now);
+            let effects = partition
+                .replica
+                .producers_rebuilt(rebuild.until, rebuild.scan.states(), now);
             self.perform(rebuild.partition, effects, context);
         }
-    }
-
-    fn scan(&self, id: TopicIdPartition, from: Offset, until: Offset) -> Vec<ProducerState> {
-        let mut table = ProducerTable::default();
-        for batch in self.disk.read(id, from, until, usize::MAX) {
-            table.replay(&batch.info, Duration::ZERO);
-            table.committed(batch.info.end_offset());
-        }
-        table.states()
     }
 
     /// Records the leader's maximal ISR in the history, if it has changed.

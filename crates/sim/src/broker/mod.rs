@@ -192,6 +192,7 @@ pub(crate) struct Process {
     manager: Manager,
     /// Schedule of retention checks for the logs that this broker leads.
     retention_schedule: RetentionSchedule,
+    retention_checks: retention::Checks,
     compaction: Compaction,
     tiering: BucketState,
     replicas: BTreeMap<TopicIdPartition, Partition>,
@@ -268,6 +269,7 @@ impl Process {
             controller: None,
             manager: Manager::default(),
             retention_schedule: RetentionSchedule::default(),
+            retention_checks: Vec::new(),
             compaction: Compaction::default(),
             tiering: BucketState::default(),
             replicas: BTreeMap::new(),

@@ -7,7 +7,7 @@ use tidelog_history::EventKind;
 use tidelog_history::bucket_event::BucketEvent;
 use tidelog_replica::Progress;
 use tidelog_replica::retention::{
-    INTERVALS_PER_CHECK, Moment, NextCheck, Plan, Policy, Reason, plan_with_hold,
+    Check, INTERVALS_PER_CHECK, Moment, NextCheck, Plan, Policy, Reason, Starts, plan_with_hold,
 };
 use tidelog_types::{LogIntervals, TopicIdPartition};
 
@@ -17,15 +17,56 @@ use crate::context::Context;
 /// Delay before a log that could not be trimmed is checked again, in milliseconds.
 const RETRY_MS: i64 = 1_000;
 
+/// The checks that have begun, each with the intervals once they are read.
+pub(super) type Checks = Vec<(TopicIdPartition, Check, Option<LogIntervals>)>;
+
 impl Process {
-    /// Checks the logs that are due.
+    /// Checks the logs that are due. With a bucket, a tick passes between the steps of a check,
+    /// because an eviction may come between.
     pub(super) fn tick_retention(&mut self, context: &mut Context) {
         let Some(now_ms) = self.expiry_ms(context) else {
             return;
         };
+        if !self.retention_checks.is_empty() {
+            return self.continue_checks(now_ms, context);
+        }
         while let Some((id, moment)) = self.retention_schedule.take_due(now_ms) {
-            let next = self.check_retention(id, moment, context);
-            self.retention_schedule.checked(id, next);
+            let replica = self.replicas.get(&id).map(|partition| &partition.replica);
+            match replica.map_or(Err(None), |replica| {
+                Check::begin(replica, self.retention_of(id), moment)
+            }) {
+                Ok(check) => self.retention_checks.push((id, check, None)),
+                Err(next) => self.retention_schedule.checked(id, next),
+            }
+            while context.config.bucket.is_none() && !self.retention_checks.is_empty() {
+                self.continue_checks(now_ms, context);
+            }
+        }
+    }
+
+    fn continue_checks(&mut self, now_ms: i64, context: &mut Context) {
+        for (id, check, log) in std::mem::take(&mut self.retention_checks) {
+            let Some(starts) = self
+                .replicas
+                .get(&id)
+                .map(|partition| Starts::of(&partition.replica))
+            else {
+                continue;
+            };
+            let Some(log) = log else {
+                let log = self.disk.intervals(id, INTERVALS_PER_CHECK);
+                self.retention_checks.push((id, check, Some(log)));
+                continue;
+            };
+            let plan = check.finish(starts, &log, |bounds, rule| {
+                self.expire(id, (bounds, &log), rule, context).ok_or(())
+            });
+            let retry = NextCheck {
+                at_ms: now_ms + RETRY_MS,
+                ..NextCheck::NEVER
+            };
+            self.retention_schedule
+                .checked(id, plan.map_or(Some(retry), |plan| plan.next));
         }
     }
 
@@ -41,30 +82,6 @@ impl Process {
                 self.retention_schedule.soon(id);
             }
         }
-    }
-
-    fn check_retention(
-        &mut self,
-        id: TopicIdPartition,
-        moment: Moment,
-        context: &mut Context,
-    ) -> Option<NextCheck> {
-        let bounds = self.replicas.get(&id)?.replica.expires()?;
-        let policy = self.retention_of(id);
-        if policy == Policy::default() {
-            return Some(NextCheck::NEVER);
-        }
-        if self.replicas.get(&id)?.replica.raised_start() > Some(bounds.offsets.log_start) {
-            // The disk keeps the last check's records until the metadata has that start.
-            return Some(NextCheck::after(moment));
-        }
-        let log = self.disk.intervals(id, INTERVALS_PER_CHECK);
-        let retry = NextCheck {
-            at_ms: moment.now_ms + RETRY_MS,
-            ..NextCheck::NEVER
-        };
-        self.expire(id, (bounds, &log), (policy, moment), context)
-            .map_or(Some(retry), |plan| plan.next)
     }
 
     /// Deletes the expired part of `log`. Returns `None` if the trim is refused.

@@ -51,6 +51,8 @@ impl BucketConfig {
             catch_up_bytes: segment_bytes * random.between(1, 8),
             tick: random.millis(20, 60),
         };
+        let (recheck, minute) = (random.millis(0, 4000), random.millis(200, 2000));
+        let length = recheck * random.pick(&[0, 1, 5, 20, 200]).unwrap_or(0);
         let points = points::Settings {
             interval: random.millis(500, 3000),
             pause: random.millis(100, 300),
@@ -62,7 +64,13 @@ impl BucketConfig {
             merge_bytes: 100 * random.between(2, 10),
             backlog_bytes: 100 * random.between(100, 2000),
             busy_bytes: segment_bytes * random.between(1, 4),
-            grace: random.millis(0, 4000),
+            keeping: points::Keeping {
+                length,
+                shortest: length.min(recheck),
+                recent: recheck,
+                slots: [minute, 4 * minute, 16 * minute],
+            },
+            recheck,
             audit_interval: random.millis(4000, 12_000),
             full_after: random.millis(1000, 4000),
         };
@@ -87,7 +95,10 @@ impl BucketConfig {
     pub(crate) fn draw_side_topic(&self, name: &str, id: u64, random: &mut Random) -> CreateTopic {
         let is_unclean = name == UNCLEAN_TOPIC;
         let mut set = vec![
-            ("erase.on.delete", "true"),
+            (
+                "erase.on.delete",
+                if random.per_mille(700) { "true" } else { "false" },
+            ),
             ("remote.log.delete.on.disable", "true"),
         ];
         if is_unclean {

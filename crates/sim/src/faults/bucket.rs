@@ -72,7 +72,7 @@ impl World {
         let (random, context) = (self.context.fresh(), &mut self.context);
         let store = Direct::of(&mut context.store);
         let source = at_once(find::find(&store, find::Query::default()));
-        let name = source.name;
+        let name = source.chosen.name;
         if context.random.per_mille(500) {
             at_once(find::take_over(&store, source));
         } else {
@@ -82,7 +82,7 @@ impl World {
                     random,
                     ..name
                 },
-                source.point,
+                source.chosen.point,
             ));
         }
         let needed = needed_by(&mut context.store, point_object(name));

@@ -119,6 +119,26 @@ impl<A: Access> Footers for Client<A> {
             .get(ObjectName::Segment(id, at.name), false, footer_of)
             .await
     }
+
+    async fn before(
+        &self,
+        id: TopicIdPartition,
+        lost: SegmentName,
+    ) -> Result<Option<SegmentRef>, BucketError> {
+        let earlier = |name: &ObjectName| match *name {
+            ObjectName::Segment(of, name)
+                if (of, name.generation) == (id, lost.generation) && name.end < lost.end =>
+            {
+                Some(name)
+            }
+            _ => None,
+        };
+        let last = self.distinct(earlier).await?.first().copied();
+        Ok(last.map(|name| SegmentRef {
+            name,
+            footer: Extent::default(),
+        }))
+    }
 }
 
 impl<A: Access> Segments for Client<A> {
@@ -241,6 +261,21 @@ impl<A: Access> points::Store for Client<A> {
     async fn write_pack(&self, name: PackName, pieces: Vec<(Extent, Vec<Batch>)>) -> Result<(), BucketError> {
         self.0
             .edit(Edit::Put(name.object(), Contents::Pack(pieces)))
+            .await
+    }
+
+    async fn copy_pack(&self, from: PackName, to: PackName, kept: &[Extent]) -> Result<(), BucketError> {
+        let part = |contents: &Contents| match contents {
+            Contents::Pack(pieces) => Some(
+                pieces
+                    .iter()
+                    .filter(|(extent, _)| kept.contains(extent))
+                    .cloned()
+                    .collect(),
+            ),
+            _ => None,
+        };
+        self.write_pack(to, self.0.get(from.object(), false, part).await?)
             .await
     }
 

@@ -11,6 +11,7 @@ use tidelog_history::bucket_event::ObjectId;
 use tidelog_types::archive::Extent;
 use tidelog_types::{BrokerId, ProducerState};
 
+use super::kept::Promises;
 use crate::disk::Batch;
 use crate::random::Random;
 
@@ -28,6 +29,7 @@ pub(crate) struct Store {
     pub(crate) newest: Option<ObjectName>,
     /// The time at which the operator claims the folder back from another cluster.
     pub(crate) claim_at: Option<Duration>,
+    pub(super) promises: Promises,
 }
 
 #[derive(Debug, Clone)]
@@ -71,7 +73,8 @@ pub(crate) struct Course {
 pub(crate) const fn id_of(name: ObjectName) -> ObjectId {
     ObjectId(match name {
         ObjectName::Segment(_, name) => name.random,
-        ObjectName::Pack { random, .. } | ObjectName::Point { random, .. } => random,
+        ObjectName::Pack { random, edition, .. } => random ^ (edition << 40),
+        ObjectName::Point { random, .. } => random,
     })
 }
 

@@ -4,15 +4,16 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use tidelog_archive::objects::ObjectName;
-use tidelog_archive::points::Point;
+use tidelog_archive::points::{Point, Row};
 use tidelog_archive::segment::Segments as _;
 use tidelog_cluster::ClusterImage;
 use tidelog_cluster::image::TopicImage;
 use tidelog_history::bucket_event::{BucketEvent, LogCopy};
-use tidelog_types::archive::Archive;
+use tidelog_types::archive::{Archive, Extent};
 use tidelog_types::{TopicId, TopicIdPartition};
 
 use super::client::{Direct, at_once};
+use super::kept;
 use super::model::{Contents, Edit, Store, id_of};
 use super::restore::restore;
 use crate::config::Config;
@@ -37,16 +38,26 @@ pub(crate) fn needed_by(store: &mut Store, name: ObjectName) -> Vec<ObjectName> 
     };
     let store = Direct::of(store);
     for (&id, row) in &point.rows {
-        needed.extend(row.pieces.iter().map(|piece| piece.pack.object()));
-        for mut archive in row.cover.into_iter().chain([row.archive]) {
-            archive.trim(row.start);
-            needed.extend(
-                store
-                    .segments(id, &archive)
-                    .into_iter()
-                    .map(|(name, _)| ObjectName::Segment(id, name)),
-            );
-        }
+        needed.extend(needed_by_row(&store, id, row).into_iter().map(|(name, _)| name));
+    }
+    needed
+}
+
+/// Returns a row's segments, and its packs with the places of its pieces.
+pub(super) fn needed_by_row(
+    store: &Direct<'_>,
+    id: TopicIdPartition,
+    row: &Row,
+) -> Vec<(ObjectName, Option<Extent>)> {
+    let mut needed: Vec<_> = row
+        .pieces
+        .iter()
+        .map(|piece| (piece.pack.object(), Some(piece.extent)))
+        .collect();
+    for mut archive in row.cover.into_iter().chain([row.archive]) {
+        archive.trim(row.start);
+        let segments = store.segments(id, &archive).into_iter();
+        needed.extend(segments.map(|(name, _)| (ObjectName::Segment(id, name), None)));
     }
     needed
 }
@@ -59,8 +70,10 @@ impl Observer<'_> {
         match &edit {
             Edit::Delete(names) => {
                 self.stats.swept_objects += names.len() as u64;
-                let makes_room =
-                    found_full && names.iter().all(|name| matches!(name, ObjectName::Segment(..)));
+                let may_go = |name: &ObjectName| {
+                    !matches!(name, ObjectName::Pack { .. }) && Some(*name) != self.store.newest
+                };
+                let makes_room = found_full && names.iter().all(may_go);
                 self.events.push(BucketEvent::Deleted {
                     objects: names.iter().copied().map(id_of).collect(),
                     makes_room,
@@ -70,6 +83,7 @@ impl Observer<'_> {
                 let topics: BTreeSet<_> = contents.batches().filter_map(|batch| batch.topic).collect();
                 self.events
                     .push(BucketEvent::Stored(id_of(*name), Vec::from_iter(topics)));
+                self.stats.editions += u64::from(matches!(name, ObjectName::Pack { edition: 1.., .. }));
                 self.stats.packs += u64::from(matches!(contents, Contents::Pack(_)));
                 if let (ObjectName::Point { round, .. }, Contents::Point(new)) = (name, contents)
                     && Some(*name) > self.store.newest
@@ -78,9 +92,12 @@ impl Observer<'_> {
                 }
             }
         }
+        let is_deletion = matches!(edit, Edit::Delete(_));
         self.store.apply(edit, now_ms);
         if let Some((name, round, point)) = point {
             self.note_point(name, round, &point);
+        } else if is_deletion {
+            self.events.extend(kept::find_losses(self.store));
         }
     }
 
@@ -96,6 +113,10 @@ impl Observer<'_> {
         self.stats.rows_behind += restored.behind.len() as u64;
         self.stats.covered_rows += point.rows.values().filter(|row| row.cover.is_some()).count() as u64;
         self.events.push(BucketEvent::Restored(restored));
+        self.events.extend(kept::find_losses(self.store));
+        let earlier = kept::restore_one(self.store, round, point);
+        self.stats.restores_of_earlier_points += u64::from(earlier.is_some());
+        self.events.extend(earlier);
     }
 
     /// Describes the effects of one metadata command.
@@ -123,6 +144,15 @@ impl Observer<'_> {
             self.stats.dropped_archives += 1;
             self.events.push(BucketEvent::Dropped(id));
         }
+        let asks = |topic: &TopicImage| {
+            let configs = &topic.configs;
+            !configs.uses_bucket() || (topic.is_compacted() && configs.max_compaction_lag_ms().is_some())
+        };
+        let asking = image
+            .topics()
+            .filter(|topic| asks(topic) && before.topic(topic.id).is_none_or(|old| !asks(old)));
+        self.events
+            .extend(asking.map(|topic| BucketEvent::Erases(topic.id)));
         let purged = before
             .topics()
             .filter(|topic| kept_topic(image, topic.id).is_none() && topic.configs.erases_on_delete());

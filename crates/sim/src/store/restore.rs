@@ -97,6 +97,11 @@ pub(super) fn restore(store: &Direct<'_>, round: u64, point: &Point, config: &Co
     found
 }
 
+/// Returns the records that a restore of the point gives a partition.
+pub(super) fn copy_of(store: &Direct<'_>, point: &Point, partition: TopicIdPartition) -> LogCopy {
+    restore_log(store, point, &restore::image(point), partition).1
+}
+
 fn restore_log(
     store: &Direct<'_>,
     point: &Point,

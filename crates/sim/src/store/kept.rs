@@ -1,0 +1,128 @@
+//! Finds what the points of the history lack, compared with the time of their writing (B6).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use tidelog_archive::objects::ObjectName;
+use tidelog_archive::points::{PackName, Point, history, point_object};
+use tidelog_cluster::bucket::PointName;
+use tidelog_history::bucket_event::BucketEvent;
+use tidelog_types::TopicId;
+use tidelog_types::archive::Extent;
+
+use super::client::{Direct, at_once};
+use super::model::{Contents, Store, id_of};
+use super::observer::needed_by_row;
+use super::restore::copy_of;
+
+/// A topic's segment, or its piece in a pack.
+type Part = (TopicId, ObjectName, Option<Extent>);
+
+/// The parts of each kept point that were not yet found lacking.
+pub(super) type Promises = BTreeMap<PointName, Vec<Part>>;
+
+fn point_of(store: &Store, name: ObjectName) -> Option<Arc<Point>> {
+    match store.contents.get(&name)? {
+        Contents::Point(point) => Some(Arc::clone(point)),
+        _ => None,
+    }
+}
+
+fn parts_of(store: &mut Store, point: &Point) -> Vec<Part> {
+    let (store, mut parts) = (Direct::of(store), Vec::new());
+    for (&id, row) in point.rows.iter().filter(|(_, row)| row.start < row.end) {
+        let needed = needed_by_row(&store, id, row).into_iter();
+        parts.extend(needed.map(|(name, extent)| (id.topic_id, name, extent)));
+    }
+    parts
+}
+
+/// Returns the newest edition of each existing pack.
+fn editions(store: &Store) -> BTreeMap<ObjectName, ObjectName> {
+    let packs = store.listing.keys().filter_map(|name| PackName::of(*name));
+    packs
+        .map(|pack| (pack.original().object(), pack.object()))
+        .collect()
+}
+
+/// Returns the points that the newest one keeps, and their objects.
+pub(crate) fn needed_by_history(store: &mut Store) -> BTreeSet<ObjectName> {
+    let (editions, mut needed) = (editions(store), BTreeSet::new());
+    let newest = store.newest.and_then(|name| point_of(store, name));
+    for kept in newest.iter().flat_map(|newest| &newest.history.points) {
+        needed.insert(point_object(kept.name));
+        let parts = store.promises.get(&kept.name).into_iter().flatten();
+        needed.extend(parts.map(|(_, name, _)| *editions.get(name).unwrap_or(name)));
+    }
+    needed
+}
+
+/// Returns an event for each part that a kept point has lost since the last call.
+pub(super) fn find_losses(store: &mut Store) -> Vec<BucketEvent> {
+    let Some(newest) = store.newest.and_then(|name| point_of(store, name)) else {
+        return Vec::new();
+    };
+    let (editions, mut earlier) = (editions(store), std::mem::take(&mut store.promises));
+    let mut events = Vec::new();
+    for name in newest.history.points.iter().map(|kept| kept.name) {
+        let (round, own) = (name.round, point_object(name));
+        let mut parts = earlier
+            .remove(&name)
+            .unwrap_or_else(|| point_of(store, own).map_or_else(Vec::new, |point| parts_of(store, &point)));
+        if !store.listing.contains_key(&own) && !std::mem::take(&mut parts).is_empty() {
+            events.push(BucketEvent::KeptLacks(round, vec![id_of(own)]));
+        }
+        let mut erased = BTreeSet::new();
+        parts.retain(|&(topic, object, extent)| {
+            if newest.history.has_erased(topic, name) {
+                erased.insert(topic);
+                return false;
+            }
+            let current = *editions.get(&object).unwrap_or(&object);
+            let is_there = store.listing.contains_key(&current)
+                && match &store.contents[&current] {
+                    Contents::Pack(pieces) => pieces.iter().any(|(at, _)| Some(*at) == extent),
+                    _ => true,
+                };
+            events.extend(
+                (!is_there).then(|| BucketEvent::KeptLacks(round, vec![id_of(object), id_of(current)])),
+            );
+            is_there
+        });
+        events.extend(
+            erased
+                .into_iter()
+                .map(|topic| BucketEvent::KeptWithout(round, topic)),
+        );
+        store.promises.insert(name, parts);
+    }
+    events
+}
+
+/// Restores one kept point as an operator would, and as it was written. Different rounds take
+/// different points.
+pub(super) fn restore_one(store: &mut Store, round: u64, newest: &Point) -> Option<BucketEvent> {
+    let all = &newest.history.points;
+    let name = all.get(round as usize % all.len().max(1))?.name;
+    let (written, left) = (
+        point_of(store, point_object(name))?,
+        store.promises.get(&name)?.len(),
+    );
+    let mut parts = parts_of(store, &written);
+    parts.retain(|(topic, ..)| !newest.history.has_erased(*topic, name));
+    if parts.len() != left {
+        // `find_losses` has reported that.
+        return None;
+    }
+    let store = Direct::of(store);
+    let opened = at_once(history::open(&store, &newest.history, name));
+    let ids = written
+        .rows
+        .keys()
+        .filter(|id| !opened.erased.contains(&id.topic_id));
+    let differing = ids.filter(|id| copy_of(&store, &opened.point, **id) != copy_of(&store, &written, **id));
+    Some(BucketEvent::KeptRestored(
+        name.round,
+        differing.copied().collect(),
+    ))
+}
