@@ -134,6 +134,39 @@ impl Garage {
         output_of(&mut command(&self.program, self.folder.path(), line))
     }
 
+    /// Returns the names of up to 1,000 objects that begin with a prefix, in their order.
+    pub fn objects(&self, prefix: &str) -> Result<Vec<String>> {
+        let listing = self.request(
+            "GET",
+            &format!("?list-type=2&prefix={}", prefix.replace('/', "%2F")),
+        )?;
+        let names = listing
+            .split("<Key>")
+            .skip(1)
+            .filter_map(|rest| rest.split('<').next());
+        Ok(names.map(str::to_owned).collect())
+    }
+
+    pub fn delete(&self, object: &str) -> Result<()> {
+        self.request("DELETE", &format!("/{object}")).map(drop)
+    }
+
+    fn request(&self, method: &str, rest: &str) -> Result<String> {
+        let mut curl = Command::new("curl");
+        curl.args([
+            "-sSf",
+            "--noproxy",
+            "*",
+            "-X",
+            method,
+            "-H",
+            "x-amz-content-sha256: UNSIGNED-PAYLOAD",
+        ])
+        .args(["--aws-sigv4", &format!("aws:amz:{}:s3", Self::REGION)])
+        .args(["--user", &format!("{}:{}", self.key.id, self.key.secret)]);
+        output_of(curl.arg(format!("http://{}/{}{rest}", self.address(), Self::BUCKET)))
+    }
+
     /// Keeps the data when the server is dropped, and returns their folder.
     pub fn keep(&mut self) -> &Path {
         self.folder.disable_cleanup(true);

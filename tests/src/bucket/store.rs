@@ -72,10 +72,22 @@ impl Store {
         Ok(cluster)
     }
 
+    /// Runs `tidelog bucket verify`.
+    pub fn verify(&self, cluster: &Cluster, extra: &[&str]) -> Result<Output> {
+        let mut command = Program::of(cluster).command(&["bucket", "verify", "--from", &self.url])?;
+        command.args(&self.flags).args(extra);
+        Ok(tokio::task::block_in_place(|| command.output())?)
+    }
+
     /// Runs `tidelog recover --from` for all directories of a stopped cluster.
     pub fn try_recover(&self, cluster: &Cluster, extra: &[&str]) -> Result<Output> {
         let mut command = Program::of(cluster).command(&["recover", "--from", &self.url, "-o", "json"])?;
         command.arg(cluster.folder()).args(&self.flags).args(extra);
+        // The points of 1.0.0 do not name their interval.
+        command.env(
+            "TIDELOG__BUCKET__INTERVAL_MS",
+            self.interval.as_millis().to_string(),
+        );
         Ok(tokio::task::block_in_place(|| command.output())?)
     }
 

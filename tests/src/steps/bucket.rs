@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, ensure};
 use tidelog_client::{Client, NewTopic, OffsetAt, TopicId};
 
-use super::backup::{TIMEOUT, attempt, number, record};
+use super::backup::{TIMEOUT, attempt, number, record, run_json};
 use crate::cluster::{Broker, Cluster};
 use crate::program::stderr;
 use crate::wait;
@@ -64,6 +64,14 @@ pub fn wait_point(cluster: &Cluster) -> Result<String> {
         .as_str()
         .context("the cluster's id")?
         .to_owned())
+}
+
+/// Waits for a restore point with everything acknowledged so far. Returns its time, for `--at`.
+pub fn point_time(cluster: &Cluster) -> Result<String> {
+    wait_point(cluster)?;
+    let points = run_json(cluster, "bucket points")?;
+    let newest = points.as_array().and_then(|all| all.last()).context("a point")?;
+    Ok(format!("@{}", newest["point_ms"]))
 }
 
 /// Waits until `tidelog cluster health` has these words, and returns its exit code.

@@ -1,4 +1,4 @@
-//! Clusters with a directory as their bucket (R31 to R38).
+//! Clusters with a directory as their bucket (R31 to R39).
 
 use std::path::PathBuf;
 
@@ -10,12 +10,13 @@ use tidelog_tests::cluster::{Cluster, READY};
 use tidelog_tests::program::refused;
 use tidelog_tests::steps::backup::{TIMEOUT, attempt, connect, record, run, send};
 use tidelog_tests::steps::bucket::{
-    create_evicting, local_bytes, objects, read_back, wait_evicted, wait_finding, wait_point,
+    create_evicting, local_bytes, objects, point_time, read_back, wait_evicted, wait_finding, wait_point,
 };
 use tidelog_tests::steps::transactions;
 use tidelog_tests::wait;
 
 mod deletion;
+mod history;
 mod mishaps;
 mod reading;
 mod restoring;
@@ -61,6 +62,10 @@ impl Site {
         all.retain(|path| path.to_string_lossy().contains(&self.orders.to_string()));
         all
     }
+}
+
+fn without_history(cluster: &mut Cluster) {
+    cluster.broker(1).set_env("TIDELOG__BUCKET__HISTORY", "off");
 }
 
 async fn start(cluster: &mut Cluster) -> Result<Client> {

@@ -1,23 +1,85 @@
-//! A broker whose bucket is on a real S3 server.
+//! A broker whose bucket is on a real S3 server, or on Azure's emulator.
 
 use std::path::Path;
+use std::time::Duration;
 
 use anyhow::Result;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ListOffsetsRequest;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use tidelog_tests::bucket::{Garage, Proxy, StoreFault};
+use tidelog_tests::bucket::{Azurite, Garage, Proxy, Store, StoreFault};
 use tidelog_tests::cluster::READY;
 use tidelog_tests::kafka::{self, KafkaClient};
 use tidelog_tests::program::refused;
-use tidelog_tests::steps::backup::{attempt, connect, run, send};
-use tidelog_tests::steps::bucket::{create_evicting, read_back, wait_evicted, wait_finding, wait_point};
+use tidelog_tests::steps::backup::{attempt, connect, run, send, start_recovered};
+use tidelog_tests::steps::bucket::{
+    create_evicting, point_time, read_back, wait_evicted, wait_finding, wait_point,
+};
 use tidelog_tests::steps::kafka::topic;
 
 const ORDERS: &str = "orders";
+const OUTAGE: Duration = Duration::from_secs(8);
 
 async fn garage() -> Result<Garage> {
     Garage::start(Path::new(env!("CARGO_TARGET_TMPDIR"))).await
+}
+
+async fn from_check_to_restore(store: Store) -> Result<()> {
+    let mut cluster = store.start(3, &[]).await?;
+    run(&cluster, "cluster health --wait 1m")?;
+    run(&cluster, "bucket check")?;
+    let client = connect(&cluster).await?;
+    create_evicting(&client, ORDERS).await?;
+    send(&client, ORDERS, 0..30).await?;
+    wait_evicted(&cluster, ORDERS).await?;
+    let before = point_time(&cluster)?;
+    run(&cluster, "topic trim orders --to 20")?;
+    run(
+        &cluster,
+        &format!("bucket restore orders --at {before} --as copy"),
+    )?;
+    client.admin().delete_topic_at_once(ORDERS).await?;
+    send(&client, "copy", 30..33).await?;
+    wait_point(&cluster)?;
+    let verified = store.verify(&cluster, &[])?;
+    assert!(verified.status.success(), "{verified:?}");
+    cluster.destroy()?;
+    store.recover(&cluster, &[])?;
+    read_back(&start_recovered(&mut cluster).await?, "copy", 0..33).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn garage_serves_from_check_to_restore() -> Result<()> {
+    let garage = garage().await?;
+    let mut store = garage.store_at(garage.address());
+    store
+        .flags
+        .push("--bucket-option=checksum_algorithm=sha256".to_owned());
+    from_check_to_restore(store).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn azurite_serves_from_check_to_restore() -> Result<()> {
+    let azurite = Azurite::start(Path::new(env!("CARGO_TARGET_TMPDIR"))).await?;
+    from_check_to_restore(azurite.store()).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn restore_outlasts_an_outage_of_the_store() -> Result<()> {
+    let garage = garage().await?;
+    let proxy = Proxy::before(garage.address())?;
+    let store = garage.store_at(proxy.address());
+    let mut cluster = store.start(1, &[]).await?;
+    wait_point(&cluster)?;
+    cluster.destroy()?;
+    proxy.inject(StoreFault::Unavailable);
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            std::thread::sleep(OUTAGE);
+            proxy.heal();
+        });
+        store.recover(&cluster, &["--trial"]).map(drop)
+    })
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

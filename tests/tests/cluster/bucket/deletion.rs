@@ -15,7 +15,7 @@ fn holders(site: &Site, text: &str) -> Result<String> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn trim_and_retention_delete_segments() -> Result<()> {
-    let site = Site::start(1).await?;
+    let site = Site::start_with(1, without_history).await?;
     let is_gone = async |segment: &PathBuf| {
         ensure!(!segment.exists(), "{} is left", segment.display());
         Ok(())

@@ -1,7 +1,9 @@
 //! Restores, drills, and two clusters on one bucket (R38).
 
 use std::process::Command;
+use std::time::Duration;
 
+use tidelog_tests::program::stderr;
 use tidelog_tests::secure;
 use tidelog_tests::steps::backup::{dir, start_recovered, take_both};
 use tidelog_tests::steps::schemas::register;
@@ -67,6 +69,7 @@ async fn drill_changes_nothing_of_production() -> Result<()> {
     )?;
     site.store.recover(&drill, &["--trial"])?;
     let client = start(&mut drill).await?;
+    assert_eq!(wait_finding(&drill, "is a drill").await?, Some(0));
     send(&client, ORDERS, 30..40).await?;
     wait_evicted(&drill, ORDERS).await?;
     read_back(&client, ORDERS, 0..40).await?;
@@ -97,7 +100,17 @@ async fn r38_superseded_cluster_uploads_nothing_until_it_claims() -> Result<()> 
     site.store.recover(&successor, &["--force"])?;
     assert_eq!(wait_finding(&site.cluster, "claim the bucket").await?, UNHEALTHY);
     let segments = site.segments();
-    send(&site.client, ORDERS, 30..50).await?;
+    let producer = site
+        .client
+        .producer()
+        .delivery_timeout(Duration::from_secs(2))
+        .build()
+        .await?;
+    let refusal = producer
+        .send(record(ORDERS, 30))
+        .await
+        .expect_err("it is replaced");
+    assert!(refusal.to_string().contains("takes no writes"), "{refusal}");
     run(&site.cluster, "topic trim orders --to 15")?;
 
     let client = start(&mut successor).await?;
@@ -108,6 +121,7 @@ async fn r38_superseded_cluster_uploads_nothing_until_it_claims() -> Result<()> 
     run(&site.cluster, "bucket claim")?;
     assert_eq!(wait_finding(&successor, "has taken over").await?, UNHEALTHY);
     successor.kill_all()?;
+    send(&site.client, ORDERS, 30..50).await?;
     wait_evicted(&site.cluster, ORDERS).await?;
     let claimant = wait_point(&site.cluster)?;
     read_back(&site.client, ORDERS, 15..50).await?;
@@ -124,7 +138,14 @@ async fn backup_with_evicted_records_is_recovered_with_its_bucket() -> Result<()
     run(cluster, "topic alter orders --config segment.ms=3600000")?;
     send(&site.client, ORDERS, 30..33).await?;
     let place = cluster.folder().join("backup");
-    run(cluster, &format!("backup {data} {}", place.display()))?;
+    let dump = format!("log dump {}/latest --topic orders", place.display());
+    for line in [format!("backup {data} {}", place.display()), dump] {
+        let output = attempt(cluster, &line)?;
+        assert!(
+            output.status.success() && stderr(&output).contains("oldest 30 records of orders-0"),
+            "{output:?}"
+        );
+    }
     send(&site.client, ORDERS, 100..120).await?;
     wait_point(cluster)?;
     let cluster = &mut site.cluster;

@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by it")]
 
 mod balancer;
+mod bucket;
 mod readme;
 mod secure;
 
