@@ -130,6 +130,10 @@ fn print(report: &Report, took: Duration) {
             "  restored             all {} earlier records, and {} of the last load's {}, from a point {:.1?} old",
             restore.compared, restore.restored, restore.acknowledged, restore.point_age
         );
+        println!(
+            "  went back            to points {:.1?} old",
+            restore.earlier_ages
+        );
     }
 }
 

@@ -3,10 +3,12 @@
 //!
 //! The checker has judged the earlier loads by then, so their [`contents`] must come back exactly.
 //! A last [`load`] runs into the loss. Its [`history`] says what the restore point must have.
+//! The cluster then goes back to two earlier points. Before all that, it undoes [`mistakes`].
 
 mod contents;
 mod history;
 mod load;
+mod mistakes;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,10 +17,11 @@ use anyhow::{Context, Result, bail, ensure};
 use parking_lot::Mutex;
 use rand::RngExt;
 use rand::rngs::StdRng;
+use rand::seq::IndexedRandom as _;
 use tidelog_client::Client;
 use tidelog_tests::bucket::StoreFault;
 use tidelog_tests::cluster::Cluster;
-use tidelog_tests::retry::TIMEOUT;
+use tidelog_tests::retry::{TIMEOUT, insist};
 use tidelog_tests::wait;
 
 use self::history::{History, now_ms};
@@ -29,6 +32,7 @@ use super::security::Security;
 
 /// With this delay of each request, the loss often falls into a round or an upload.
 const STORE_DELAY: Duration = Duration::from_millis(100);
+const RESTORES: usize = 3;
 
 #[derive(Debug, Clone)]
 pub struct RestoreCounts {
@@ -40,6 +44,8 @@ pub struct RestoreCounts {
     pub restored: usize,
     /// Age of the restore point when the disks were lost.
     pub point_age: Duration,
+    /// The same for the earlier points that were restored afterwards.
+    pub earlier_ages: Vec<Duration>,
 }
 
 pub(super) async fn run(
@@ -51,9 +57,12 @@ pub(super) async fn run(
     let client = security.operator(nemesis.cluster()).await?;
     wait_replicated(&client).await?;
     wait_evicted(&client).await?;
+    Box::pin(mistakes::undo(nemesis, &client, random))
+        .await
+        .context("undoing mistakes")?;
     let before = contents::read(&client).await?;
     load::prepare(&client).await?;
-    let history = Mutex::new(History::default());
+    let (history, began_ms) = (Mutex::new(History::default()), now_ms());
     let lost_ms = tokio::select! {
         ended = Box::pin(load::run(&client, &history)) => bail!("the last load ended: {ended:?}"),
         lost = Box::pin(lose_disks(nemesis, &client, &history, random)) => lost?,
@@ -61,26 +70,54 @@ pub(super) async fn run(
     let bucket = nemesis.bucket.as_mut().context("a bucket")?;
     bucket.heal().await;
     let (store, store_faults) = (bucket.store.clone(), bucket.counts());
-    let report = store.recover(nemesis.cluster(), &[])?;
-    let cut_ms = report["point_ms"].as_i64().context("the point's time")?;
-    // The old clients may still repeat requests. They must not reach the new cluster.
-    for id in 1..=super::BROKERS {
-        nemesis.cluster().broker(id).move_client()?;
-    }
-    nemesis.heal().await?;
+    let (history, mut times, mut restored) = (history.into_inner(), Vec::new(), Vec::new());
+    let mut at = Vec::new();
+    while times.len() < RESTORES {
+        let report = store.recover(nemesis.cluster(), &Vec::from_iter(at.iter().map(String::as_str)))?;
+        let cut_ms = report["point_ms"].as_i64().context("the point's time")?;
+        ensure!(!times.contains(&cut_ms), "the point of {cut_ms} came twice");
+        times.push(cut_ms);
+        // The old clients may still repeat requests. They must not reach the new cluster.
+        for id in 1..=super::BROKERS {
+            nemesis.cluster().broker(id).move_client()?;
+        }
+        nemesis.heal().await?;
 
-    let client = security.operator(nemesis.cluster()).await?;
-    wait_replicated(&client).await?;
-    before.compare(&contents::read(&client).await?)?;
-    let (history, restored) = (history.into_inner(), Box::pin(load::finish(&client)).await?);
-    history.check(cut_ms, &restored).context("B4")?;
-    wait_whole_point(nemesis.cluster(), &client).await?;
+        let client = security.operator(nemesis.cluster()).await?;
+        wait_replicated(&client).await?;
+        before.compare(&contents::read(&client).await?)?;
+        let found = Box::pin(load::finish(&client)).await?;
+        history
+            .check(cut_ms, &found)
+            .with_context(|| format!("B4 and B6, at {cut_ms}"))?;
+        restored.push(found.input.len());
+        insist("resuming retention", || async {
+            client.admin().resume_retention().await
+        })
+        .await?;
+        wait_whole_point(nemesis.cluster(), &client).await?;
+        if times.len() < RESTORES {
+            let mut points = client.admin().list_restore_points().await?;
+            points.retain(|one| {
+                one.is_whole && (began_ms..times[0]).contains(&one.time_ms) && !times.contains(&one.time_ms)
+            });
+            let next = points
+                .choose(random)
+                .context("no other whole point has the last load")?;
+            at = vec![format!("--at=@{}", next.time_ms)];
+            nemesis.destroy()?;
+        }
+    }
+    let mut ages = times
+        .iter()
+        .map(|cut_ms| Duration::from_millis(lost_ms.abs_diff(*cut_ms)));
     Ok(RestoreCounts {
         store_faults,
         compared: before.records,
         acknowledged: history.sends.len(),
-        restored: restored.input.len(),
-        point_age: Duration::from_millis(lost_ms.abs_diff(cut_ms)),
+        restored: restored[0],
+        point_age: ages.next().unwrap_or_default(),
+        earlier_ages: ages.collect(),
     })
 }
 
@@ -121,7 +158,9 @@ async fn lose_disks(
         history.lock().check_busy_since(healed_ms)
     })
     .await?;
-    wait_whole_point(nemesis.cluster(), client).await?;
+    for _ in 0..RESTORES {
+        wait_whole_point(nemesis.cluster(), client).await?;
+    }
     tokio::time::sleep(INTERVAL.mul_f64(random.random_range(1.0..4.0))).await;
     eprintln!("{:.0}: all disks are lost", jiff::Timestamp::now());
     let lost_ms = now_ms();

@@ -31,7 +31,7 @@ pub(super) async fn moving(options: &Options) -> Result<()> {
         ),
         Aim::AtMost(0.05),
     );
-    read_firsts(&site).await.map(drop)
+    read_firsts(&site, TOPIC).await.map(drop)
 }
 
 /// A restore lasts from `recover --from` until each partition has served its oldest record.
@@ -39,14 +39,14 @@ pub(super) async fn restoring(options: &Options) -> Result<()> {
     let mut cases = [options.large_mib, options.large_mib / 10].map(|mib| (mib, Vec::new()));
     for (mib, times) in &mut cases {
         let mut site = fill(options, *mib).await?;
-        let records = read_firsts(&site).await?;
+        let records = read_firsts(&site, TOPIC).await?;
         for _ in 0..options.rounds {
             site.point_after(0).await?;
             site.cluster.destroy()?;
             machine::settle()?;
             let began = Instant::now();
             site.restore().await?;
-            let restored = read_firsts(&site).await?;
+            let restored = read_firsts(&site, TOPIC).await?;
             times.push(began.elapsed().as_secs_f64());
             ensure!(
                 restored == records,
@@ -59,6 +59,32 @@ pub(super) async fn restoring(options: &Options) -> Result<()> {
         (&format!("restoring {large} MiB, s"), &times),
         (&format!("{small} MiB"), &others),
         Aim::AtMost(1.5),
+    );
+    Ok(())
+}
+
+/// A copy lasts from the call until each partition has served its oldest record.
+pub(super) async fn copying(options: &Options) -> Result<()> {
+    let mut cases = [options.large_mib, options.large_mib / 10].map(|mib| (mib, Vec::new()));
+    for (mib, times) in &mut cases {
+        let site = fill(options, *mib).await?;
+        let (admin, records) = (site.client.admin(), read_firsts(&site, TOPIC).await?);
+        for round in 0..options.rounds {
+            machine::settle()?;
+            let (began, name) = (Instant::now(), format!("copy-{round}"));
+            admin
+                .restore_topic_from_bucket(TOPIC, &name, now_ms(), false)
+                .await?;
+            let copied = read_firsts(&site, &name).await?;
+            times.push(began.elapsed().as_secs_f64());
+            ensure!(copied == records, "{copied} of {records} records came back");
+        }
+    }
+    let [(large, times), (small, others)] = cases;
+    row::compare(
+        (&format!("bringing back a topic of {large} MiB, s"), &times),
+        (&format!("{small} MiB"), &others),
+        Aim::AtMost(2.0),
     );
     Ok(())
 }
@@ -76,19 +102,19 @@ async fn fill(options: &Options, mib: u64) -> Result<Site> {
 }
 
 /// Reads offset 0 of each partition, and returns the topic's number of records.
-async fn read_firsts(site: &Site) -> Result<u64> {
+async fn read_firsts(site: &Site, topic: &str) -> Result<u64> {
     for partition in 0..PARTITIONS {
         let mut reader = site
             .client
             .consumer()
-            .partition(TOPIC, partition, 0)
+            .partition(topic, partition, 0)
             .build()
             .await?;
         ensure!(tokio::time::timeout(TIMEOUT, reader.recv()).await??.offset == 0);
     }
     let latest = site
         .client
-        .partitions(TOPIC)
+        .partitions(topic)
         .await?
         .into_iter()
         .map(|one| (one, OffsetAt::Latest));

@@ -2,6 +2,7 @@
 
 mod cold;
 mod far;
+mod history;
 mod large;
 mod options;
 mod points;
@@ -44,6 +45,8 @@ async fn run(part: Part, options: &Options) -> Result<()> {
         Part::Move => large::moving(options).await,
         Part::Puts => points::puts(options).await,
         Part::Restore => large::restoring(options).await,
+        Part::Copy => large::copying(options).await,
+        Part::History => history::cost(options).await,
         Part::Loss => points::loss(options).await,
         Part::Commits => points::commits(options).await,
         Part::SmallDisk => small_disk::measure(options).await,

@@ -60,6 +60,10 @@ pub(super) enum Part {
     Puts,
     /// The restores of a large and a small topic
     Restore,
+    /// A large and a small topic that come back into the living cluster
+    Copy,
+    /// The bytes and requests that a day of history adds to a week's retention, at scaled times
+    History,
     /// The records that a restore lacks
     Loss,
     /// Transactions while restore points are cut

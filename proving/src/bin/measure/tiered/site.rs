@@ -86,9 +86,11 @@ impl Site {
 
     /// Restores and starts a destroyed cluster, out of its former clients' reach.
     pub(super) async fn restore(&mut self) -> Result<()> {
-        self.store.recover(&self.cluster, &[])?;
+        // Without the wait for two silent intervals, which does not depend on the data.
+        self.store.recover(&self.cluster, &["--force"])?;
         (1..=self.cluster.brokers().len() as u32).try_for_each(|id| self.cluster.broker(id).move_client())?;
         self.client = serve(&mut self.cluster).await?;
+        self.client.admin().resume_retention().await?;
         Ok(())
     }
 }

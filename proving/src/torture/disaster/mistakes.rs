@@ -1,0 +1,91 @@
+//! An operator trims a topic and shortens its retention, and undoes both while the store and the
+//! brokers fail. Then the store loses a segment, which the disks still have.
+
+use anyhow::{Context, Result, ensure};
+use rand::RngExt as _;
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom as _;
+use tidelog_client::{Client, NewTopic};
+use tidelog_tests::retry::TIMEOUT;
+use tidelog_tests::steps::backup::{run, send};
+use tidelog_tests::steps::bucket::{create_evicting, read_back};
+use tidelog_tests::wait;
+
+use super::history::now_ms;
+use super::wait_whole_point;
+use crate::torture::log_files::wait_replicated;
+use crate::torture::nemesis::{Fault, Nemesis};
+
+const RECORDS: u64 = 200;
+
+pub(super) async fn undo(nemesis: &mut Nemesis, client: &Client, random: &mut StdRng) -> Result<()> {
+    let mistakes = [
+        ("trimmed", "topic trim trimmed --to 150"),
+        ("expired", "topic alter expired --config retention.ms=1000"),
+    ];
+    for (topic, mistake) in mistakes {
+        create_evicting(client, topic).await?;
+        send(client, topic, 0..RECORDS).await?;
+        wait_whole_point(nemesis.cluster(), client).await?;
+        let (at_ms, copy) = (now_ms(), format!("{topic}-copy"));
+        run(nemesis.cluster(), mistake)?;
+        wait_whole_point(nemesis.cluster(), client).await?;
+        nemesis
+            .bucket
+            .as_mut()
+            .context("a bucket")?
+            .begin_faults(random.random());
+        let restore = wait::until("the topic to come back", TIMEOUT, async || {
+            Ok(client
+                .admin()
+                .restore_topic_from_bucket(topic, &copy, at_ms, false)
+                .await?)
+        });
+        tokio::try_join!(restore, nemesis.inject(client, Some(Fault::Kill), random))?;
+        nemesis.bucket.as_mut().context("a bucket")?.heal().await;
+        wait_replicated(client).await?;
+        read_back(client, &copy, 0..RECORDS).await.context(mistake)?;
+    }
+    lose_segment(nemesis, client, random).await
+}
+
+async fn lose_segment(nemesis: &mut Nemesis, client: &Client, random: &mut StdRng) -> Result<()> {
+    let topic = NewTopic::new("mended")
+        .partitions(1)
+        .config("segment.bytes", "262144");
+    let id = client
+        .admin()
+        .create_topic(topic)
+        .await?
+        .topic_id
+        .context("an id")?;
+    send(client, "mended", 0..RECORDS).await?;
+    wait_whole_point(nemesis.cluster(), client).await?;
+    let cluster = client
+        .admin()
+        .describe_cluster()
+        .await?
+        .cluster_id
+        .context("an id")?;
+    let bucket = nemesis.bucket.as_ref().context("a bucket")?;
+    let (store, prefix) = (
+        bucket.store.clone(),
+        bucket.store.url.rsplit('/').next().unwrap_or_default(),
+    );
+    let segments = bucket
+        .garage
+        .objects(&format!("{prefix}/{cluster}/topics/{id}/"))?;
+    bucket
+        .garage
+        .delete(segments.choose(random).context("no segment was uploaded")?)?;
+    // A new metadata leader lists all segments.
+    nemesis.inject(client, Some(Fault::KillAll), random).await?;
+    wait::until("the lost segment to be uploaded again", TIMEOUT, async || {
+        let output = store.verify(nemesis.cluster(), &[])?;
+        ensure!(output.status.success(), "{output:?}");
+        Ok(())
+    })
+    .await?;
+    wait_replicated(client).await?;
+    wait_whole_point(nemesis.cluster(), client).await
+}
