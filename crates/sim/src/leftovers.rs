@@ -53,7 +53,7 @@ impl World {
             return objects.to_vec();
         };
         let needed = BTreeSet::from_iter(needed_by(&mut self.context.store, newest));
-        let kept = needed_by_history(&mut self.context.store);
+        let kept = needed_by_history(&self.context.store);
         let existing = objects
             .iter()
             .copied()

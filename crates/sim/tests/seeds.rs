@@ -112,6 +112,8 @@ fn invariants_hold_and_coverage_is_reached() {
         cold_expiries: 2000,
         restores: 1500,
         restores_of_transactions: 500,
+        restores_of_earlier_points: 500,
+        editions: 50,
         rows_behind: 400,
         covered_rows: 60,
         held_markers: 80,

@@ -209,6 +209,8 @@ async fn bucket_of_9dade1df_alone_restores_its_cluster() -> Result<()> {
         "--from",
         &bucket.url,
         &bucket.flags[0],
+        // Its points name no interval, so the wait for silence would take two minutes.
+        "--force",
         "-o",
         "json",
     ])?;

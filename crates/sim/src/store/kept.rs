@@ -45,14 +45,39 @@ fn editions(store: &Store) -> BTreeMap<ObjectName, ObjectName> {
         .collect()
 }
 
-/// Returns the points that the newest one keeps, and their objects.
-pub(crate) fn needed_by_history(store: &mut Store) -> BTreeSet<ObjectName> {
+/// Returns the points that the newest one keeps, and the objects that stay for them. Those include
+/// the orphans among their segments, which only an audit of an old generation could tell apart.
+pub(crate) fn needed_by_history(store: &Store) -> BTreeSet<ObjectName> {
     let (editions, mut needed) = (editions(store), BTreeSet::new());
-    let newest = store.newest.and_then(|name| point_of(store, name));
-    for kept in newest.iter().flat_map(|newest| &newest.history.points) {
-        needed.insert(point_object(kept.name));
-        let parts = store.promises.get(&kept.name).into_iter().flatten();
-        needed.extend(parts.map(|(_, name, _)| *editions.get(name).unwrap_or(name)));
+    let Some(newest) = store.newest.and_then(|name| point_of(store, name)) else {
+        return needed;
+    };
+    for name in newest.history.points.iter().map(|kept| kept.name) {
+        needed.insert(point_object(name));
+        let Some(point) = point_of(store, point_object(name)) else {
+            continue;
+        };
+        needed.extend(point.packs.keys().filter_map(|pack| editions.get(&pack.object())));
+        needed.extend(store.listing.keys().filter(|object| {
+            let ObjectName::Segment(id, segment) = object else {
+                return false;
+            };
+            // The folder of a topic that has left goes as a whole.
+            let has_left = !newest.rows.contains_key(id);
+            let row = point
+                .rows
+                .get(id)
+                .filter(|_| !newest.history.has_erased(id.topic_id, name));
+            let mut archives = row
+                .into_iter()
+                .flat_map(|row| row.cover.into_iter().chain([row.archive]));
+            archives.any(|one| {
+                has_left
+                    || (one.generation == segment.generation
+                        && one.start < segment.end
+                        && segment.end <= one.end)
+            })
+        }));
     }
     needed
 }

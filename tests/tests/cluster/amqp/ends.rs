@@ -124,7 +124,7 @@ async fn late_exchange(cluster: &Cluster) -> Result<()> {
     )?;
     reject_one(&mut worker, "policed").await?;
     worker
-        .call_all([declare("later", Durable), bind("later", "policy", "")])
+        .call_all([declare("later", Durable), bind("policy", "later", "")])
         .await?;
     assert_eq!(worker.take("later").await?.text(), "dead");
     Ok(())
@@ -132,11 +132,11 @@ async fn late_exchange(cluster: &Cluster) -> Result<()> {
 
 async fn target_made_anew(cluster: &Cluster) -> Result<()> {
     let mut worker = connect(cluster, 1).await?;
+    run(cluster, "topic create jobs-letters")?;
     run(
         cluster,
         "queue create jobs -c errors.deadletterqueue.topic.name=jobs-letters",
     )?;
-    run(cluster, "topic create jobs-letters")?;
     reject_one(&mut worker, "jobs").await?;
     wait::until("the letter", TIMEOUT, async || {
         ensure!(count(cluster, "jobs-letters")? == 1);
@@ -154,11 +154,11 @@ async fn deleted_queues_backlog(cluster: &Cluster) -> Result<()> {
     worker.call(declare("held", Durable)).await?;
     run(cluster, "topic create unheld --partitions 1")?;
     burst(&mut worker, "held", 20).await?;
-    run(cluster, "queue delete held --yes")?;
-    send(&queues::connect(cluster).await?, "unheld", 0..1).await?;
     for topic in ["held", "unheld"] {
         run(cluster, &format!("topic alter {topic} -c retention.ms=1000"))?;
     }
+    run(cluster, "queue delete held --yes")?;
+    send(&queues::connect(cluster).await?, "unheld", 0..1).await?;
     wait::until("retention", TIMEOUT, async || {
         ensure!(count(cluster, "unheld")? == 0);
         Ok(())

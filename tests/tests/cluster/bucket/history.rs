@@ -1,6 +1,6 @@
 //! Mistakes and losses that the bucket's history undoes (R37, R39).
 
-use tidelog_tests::steps::backup::{create, run_json, start_recovered};
+use tidelog_tests::steps::backup::{create, run_json};
 
 use super::*;
 
@@ -82,7 +82,7 @@ async fn cluster_goes_back_and_forth_while_retention_rests() -> Result<()> {
     for (at, end) in [(early, 30), (late, 40)] {
         site.cluster.destroy()?;
         site.store.recover(&site.cluster, &["--at", &at])?;
-        site.client = start_recovered(&mut site.cluster).await?;
+        site.client = start(&mut site.cluster).await?;
         wait_point(&site.cluster)?;
         read_back(&site.client, ORDERS, 0..end).await?;
     }

@@ -93,13 +93,14 @@ async fn drill_changes_nothing_of_production() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn r38_superseded_cluster_uploads_nothing_until_it_claims() -> Result<()> {
-    let site = Site::start(1).await?;
+    let mut site = Site::start(1).await?;
     wait_point(&site.cluster)?;
     assert!(!site.client.admin().claim_bucket().await?);
     let mut successor = site.store.prepare(1, &[])?;
-    site.store.recover(&successor, &["--force"])?;
-    assert_eq!(wait_finding(&site.cluster, "claim the bucket").await?, UNHEALTHY);
+    site.cluster.kill_all()?;
+    site.store.recover(&successor, &[])?;
     let segments = site.segments();
+    site.client = start(&mut site.cluster).await?;
     let producer = site
         .client
         .producer()
@@ -111,6 +112,7 @@ async fn r38_superseded_cluster_uploads_nothing_until_it_claims() -> Result<()> 
         .await
         .expect_err("it is replaced");
     assert!(refusal.to_string().contains("takes no writes"), "{refusal}");
+    assert_eq!(wait_finding(&site.cluster, "claim the bucket").await?, UNHEALTHY);
     run(&site.cluster, "topic trim orders --to 15")?;
 
     let client = start(&mut successor).await?;
@@ -142,7 +144,8 @@ async fn backup_with_evicted_records_is_recovered_with_its_bucket() -> Result<()
     for line in [format!("backup {data} {}", place.display()), dump] {
         let output = attempt(cluster, &line)?;
         assert!(
-            output.status.success() && stderr(&output).contains("oldest 30 records of orders-0"),
+            output.status.success()
+                && stderr(&output).contains("oldest 30 records of 1 partition (orders-0)"),
             "{output:?}"
         );
     }
