@@ -13,7 +13,6 @@ use crate::change::Change;
 use crate::configs::TopicConfigs;
 use crate::configs::bucket::{REMOTE_LOG_COPY_DISABLE, REMOTE_LOG_DELETE_ON_DISABLE};
 use crate::image::{ClusterImage, MetadataIndex, TopicImage};
-use crate::level::SIXTH;
 
 /// True if the topic's partitions have archives.
 pub fn is_tiered(image: &ClusterImage, topic: &TopicImage) -> bool {
@@ -98,10 +97,11 @@ pub(crate) fn upload_again(
     image: &ClusterImage,
     index: MetadataIndex,
     partition: TopicIdPartition,
+    can_mend: bool,
 ) -> Option<Change> {
     let old = image
         .archive(partition)
-        .filter(|old| (!old.is_evictable || image.feature_level >= SIXTH) && old.live_segment().is_some())?;
+        .filter(|old| (!old.is_evictable || can_mend) && old.live_segment().is_some())?;
     let archive = Some(edited(*old, ArchiveEdit::BeginGeneration, index)?);
     Some(Change::Archive { partition, archive })
 }

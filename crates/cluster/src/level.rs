@@ -18,7 +18,6 @@ use tidelog_types::advice::Explanation;
 use tidelog_types::setting::queue::SETTINGS as QUEUE_SETTINGS;
 use tidelog_types::{BrokerId, ErrorCode, Refusal, TopicName};
 
-use crate::archives::ArchiveEdit;
 use crate::broker::DiskPace;
 use crate::bucket::BucketCommand;
 use crate::command::{AddPartitions, AlterTopicConfigs, Command, CreateTopic};
@@ -249,12 +248,7 @@ fn required_level(command: &Command) -> Option<(FeatureLevel, String)> {
         Command::Bucket(
             BucketCommand::ResumeRetention | BucketCommand::CreateTopic(..) | BucketCommand::Refill(..),
         ) => return Some((SIXTH, "restoring from the bucket's history".to_owned())),
-        Command::AlterArchives(alter)
-            if alter
-                .entries
-                .iter()
-                .any(|entry| matches!(entry.edit, ArchiveEdit::Mend(..))) =>
-        {
+        Command::AlterArchives(alter) if alter.mends() => {
             return Some((SIXTH, "replacing a lost segment".to_owned()));
         }
         Command::AlterArchives(_) | Command::Bucket(_) => return Some((FIFTH, "a bucket".to_owned())),

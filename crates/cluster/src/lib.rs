@@ -75,6 +75,7 @@ pub mod level;
 pub mod lineage;
 pub mod maps;
 pub mod moves;
+mod new_topic;
 pub mod outcome;
 pub mod own_topic;
 pub mod placement;

@@ -31,7 +31,7 @@ pub(crate) fn step(
     let missing = bucket.sweep.missing.examples.iter();
     let mut changes: Vec<_> = missing
         .filter(|id| !known.contains(id))
-        .filter_map(|id| archives::upload_again(image, index, *id))
+        .filter_map(|id| archives::upload_again(image, index, *id, image.feature_level >= SIXTH))
         .collect();
     changes.extend(change(image, bucket));
     Ok(changes)
@@ -59,7 +59,8 @@ pub(crate) fn claim(
     }
     let is_emptied = image.bucket.stop == Some(Stop::PointMissing);
     let lost = image.archives().filter(|_| is_emptied);
-    let uploads = lost.filter_map(|(id, _)| archives::upload_again(image, index, id));
+    let uploads =
+        lost.filter_map(|(id, _)| archives::upload_again(image, index, id, image.feature_level >= SIXTH));
     uploads.chain(change(image, bucket)).collect()
 }
 

@@ -65,6 +65,7 @@ pub mod producers;
 pub mod repair;
 pub mod replica;
 pub mod retention;
+pub mod retention_check;
 pub mod silence;
 pub mod subscriptions;
 pub mod transactions;

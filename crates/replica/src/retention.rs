@@ -4,7 +4,8 @@
 //! The store divides a log into *intervals*, which are runs of adjacent batches with a known size
 //! and append time. The newest batches, which belong to no interval yet, are the *tail*.
 //!
-//! 1. The driver begins a [`Check`], reads the log's intervals, and finishes it.
+//! 1. The driver begins a [`Check`](crate::retention_check::Check), reads the log's intervals, and
+//!    finishes it.
 //! 2. [`plan`] returns the new log start, and when to check the log again.
 //! 3. The driver advances the log start, provided that the leader epoch is unchanged
 //!    ([`Replica::trim`](crate::Replica::trim)). Followers adopt the new log start, and never apply
@@ -17,14 +18,11 @@
 //! Retention deletes whole intervals, but keeps the last batch of the newest deleted interval. It
 //! never deletes records too early, and keeps at most one interval more than the limits require.
 
-mod check;
-
 use std::collections::{BTreeMap, BTreeSet};
 
 use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{LogInterval, LogIntervals, Offset, TopicIdPartition, UNKNOWN_APPEND_MS};
 
-pub use self::check::{Check, Starts};
 use crate::fetch_result::LeaderProgress;
 
 /// Number of a log's intervals examined in one check.
@@ -320,7 +318,7 @@ fn next_check(log: &LogIntervals, deletion: Deletion, policy: Policy, moment: Mo
     Some(NextCheck { at_ms, at_bytes })
 }
 
-fn pause_ms(retention_ms: i64) -> i64 {
+pub(crate) fn pause_ms(retention_ms: i64) -> i64 {
     (retention_ms / CHECKS_PER_RETENTION).clamp(PAUSE_MS.0, PAUSE_MS.1)
 }
 

@@ -10,7 +10,7 @@ use tidelog_cluster::{Change, ClusterImage};
 use tidelog_types::ClusterId;
 
 use super::claim::{names, notice_after};
-use super::history::{self, Opened};
+use super::history::{self, OpenPoint};
 use super::host::Store;
 use super::point::{Notice, Point};
 use crate::objects::BucketError;
@@ -31,7 +31,7 @@ pub struct Query {
 /// A point, and the cluster that it becomes.
 #[derive(Debug, Clone)]
 pub struct Source {
-    pub chosen: Opened,
+    pub chosen: OpenPoint,
     /// The lost cluster's last point. It has the history.
     pub latest: (PointName, Arc<Point>),
     pub successor: ClusterId,

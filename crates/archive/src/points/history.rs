@@ -14,71 +14,15 @@ use tidelog_types::{ClusterId, TopicId};
 
 use super::claim::{list, names};
 use super::host::{Host, Store, is_lost};
+use super::keeping::KeepRule;
+pub use super::keeping::{Erasure, History, KeptPoint};
 use super::point::{PackName, Point, Row, compaction_erases};
 use crate::objects::{BucketError, Folder};
 
 /// Number of a folder's newest points that are tried, if they are damaged.
 const MAX_TRIES: usize = 3;
 
-/// Says how long points stay.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Keeping {
-    pub length: Duration,
-    /// The length below feature level 6. It lets a drill finish its download.
-    pub shortest: Duration,
-    /// All points of this age are kept.
-    pub recent: Duration,
-    /// Rising times. Among points that are older than one of them, one stays for each such time.
-    pub slots: [Duration; 3],
-}
-
-impl Keeping {
-    /// Keeps a point a minute for an hour, one an hour for a day, and then one a day. A `length` of
-    /// less than a day shortens these times alike.
-    pub fn new(interval: Duration, length: Duration) -> Self {
-        let shortest = (10 * interval).min(Duration::from_hours(1));
-        let minute = (length / 1440).clamp(Duration::from_millis(1), Duration::from_mins(1));
-        Self {
-            length: length.max(shortest),
-            shortest,
-            recent: (60 * interval.min(minute)).max(shortest),
-            slots: [minute, 60 * minute, 1440 * minute],
-        }
-    }
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct History {
-    /// The running time of the point that has this history, in milliseconds.
-    pub running_ms: u64,
-    /// The earlier points, oldest first.
-    pub points: Vec<Kept>,
-    pub erasures: BTreeMap<TopicId, Erasure>,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Kept {
-    pub name: PointName,
-    /// Start of its cut, in milliseconds since 1970.
-    pub cut_ms: i64,
-    pub running_ms: u64,
-    /// True if none of its rows is behind.
-    pub is_whole: bool,
-    /// True if a restore or a claim followed it. Thinning spares it.
-    pub is_pinned: bool,
-}
-
-/// A topic's records leave all points before `round`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Erasure {
-    pub round: u64,
-    /// Points of earlier rounds had none of them.
-    pub first_round: u64,
-    /// The packs from this round until `round` may have some.
-    pub packed_since: Option<u64>,
-}
-
-impl Kept {
+impl KeptPoint {
     pub fn of(name: PointName, point: &Point) -> Self {
         Self {
             name,
@@ -124,9 +68,9 @@ impl History {
 
     /// Adds another point, and all that it keeps.
     fn adopt(&mut self, name: PointName, point: &Point, is_pinned: bool) {
-        self.points.push(Kept {
+        self.points.push(KeptPoint {
             is_pinned,
-            ..Kept::of(name, point)
+            ..KeptPoint::of(name, point)
         });
         self.points.extend(&point.history.points);
         self.running_ms = self.running_ms.max(point.history.running_ms);
@@ -135,13 +79,13 @@ impl History {
         }
     }
 
-    fn thin(&mut self, keeping: &Keeping, length: Duration) {
+    fn thin(&mut self, keeping: &KeepRule, length: Duration) {
         self.points
             .sort_by_key(|kept| (kept.running_ms, kept.name.round, kept.name, !kept.is_pinned));
         self.points.dedup_by_key(|kept| kept.name);
         let (all, now_ms) = (std::mem::take(&mut self.points), self.running_ms);
-        let age = |kept: &Kept| Duration::from_millis(now_ms.saturating_sub(kept.running_ms));
-        let stays = |kept: &&Kept| {
+        let age = |kept: &KeptPoint| Duration::from_millis(now_ms.saturating_sub(kept.running_ms));
+        let stays = |kept: &&KeptPoint| {
             // A point also serves the times until the next one, which must be as old.
             let [minute, hour, day] = keeping.slots;
             let slots = [(minute, minute), (hour, hour + minute), (day, day + hour)];
@@ -216,7 +160,7 @@ pub(super) async fn advance(
         if one.round <= bucket.sweep.scrubbed_round {
             one.packed_since = None;
         }
-        let is_reached = |kept: &Kept| (one.first_round..one.round).contains(&kept.name.round);
+        let is_reached = |kept: &KeptPoint| (one.first_round..one.round).contains(&kept.name.round);
         one.packed_since.is_some() || history.points.iter().any(is_reached)
     });
     for (topic, erasure) in own.erasures {
@@ -271,20 +215,24 @@ fn note_missed_erasures(
 }
 
 /// Returns the points that `newest` keeps and that exist, and then `newest` itself.
-pub async fn kept(store: &impl Store, name: PointName, newest: &Point) -> Result<Vec<Kept>, BucketError> {
+pub async fn kept(
+    store: &impl Store,
+    name: PointName,
+    newest: &Point,
+) -> Result<Vec<KeptPoint>, BucketError> {
     let mut all = newest.history.points.clone();
     let mut present = BTreeSet::new();
     for cluster in all.iter().map(|kept| kept.name.cluster).collect::<BTreeSet<_>>() {
         present.extend(names(store, cluster).await?);
     }
     all.retain(|kept| present.contains(&kept.name));
-    all.push(Kept::of(name, newest));
+    all.push(KeptPoint::of(name, newest));
     Ok(all)
 }
 
 /// Describes the [`kept`] points for an operator.
-pub fn describe(history: &History, all: &[Kept]) -> Vec<RestorePoint> {
-    let point_of = |kept: &Kept| {
+pub fn describe(history: &History, all: &[KeptPoint]) -> Vec<RestorePoint> {
+    let point_of = |kept: &KeptPoint| {
         let erasures = history.erasures.values();
         let erased = erasures.filter(|one| (one.first_round..one.round).contains(&kept.name.round));
         RestorePoint::new(
@@ -298,14 +246,14 @@ pub fn describe(history: &History, all: &[Kept]) -> Vec<RestorePoint> {
 }
 
 /// Returns the last of the points that were cut up to a time, in milliseconds since 1970.
-pub fn at(all: &[Kept], time_ms: i64) -> Option<Kept> {
+pub fn at(all: &[KeptPoint], time_ms: i64) -> Option<KeptPoint> {
     let earlier = all.iter().filter(|kept| kept.cut_ms <= time_ms);
     earlier.max_by_key(|kept| kept.cut_ms).copied()
 }
 
 /// A kept point, as erasures have left it.
 #[derive(Debug, Clone)]
-pub struct Opened {
+pub struct OpenPoint {
     pub name: PointName,
     /// The rows of the erased topics are empty, and end where they did.
     pub point: Arc<Point>,
@@ -313,7 +261,7 @@ pub struct Opened {
 }
 
 /// Reads a point that `history` keeps, or the one that has this history.
-pub async fn open(store: &impl Store, history: &History, name: PointName) -> Result<Opened, BucketError> {
+pub async fn open(store: &impl Store, history: &History, name: PointName) -> Result<OpenPoint, BucketError> {
     let mut point = Arc::unwrap_or_clone(store.read_point(name).await?);
     let mut editions = BTreeMap::new();
     for cluster in point
@@ -346,7 +294,7 @@ pub async fn open(store: &impl Store, history: &History, name: PointName) -> Res
         .iter()
         .map(|(name, pack)| (current(*name), *pack))
         .collect();
-    Ok(Opened {
+    Ok(OpenPoint {
         name,
         point: Arc::new(point),
         erased,

@@ -13,8 +13,8 @@ use tidelog_types::archive::Extent;
 use tidelog_types::{BatchInfo, BrokerId, ClusterId, LeaderEpoch, Offset, TopicIdPartition};
 
 use super::calls::{Call, CutId, Reply};
-use super::history::Keeping;
 use super::hold::Gate;
+use super::keeping::KeepRule;
 use super::point::{Notice, PackName, Piece, Point};
 use crate::objects::{BucketError, FailureKind, Folders};
 use crate::segment::Segments;
@@ -41,7 +41,7 @@ pub struct Settings {
     pub backlog_bytes: u64,
     /// If an archive grows by this much in a round, its next segment is worth a short wait.
     pub busy_bytes: u64,
-    pub keeping: Keeping,
+    pub keeping: KeepRule,
     /// Time after which a partition with a missing segment is audited again.
     pub recheck: Duration,
     /// Time between the audits of a partition. Orphans and partly dead packs go at this age.
@@ -63,7 +63,7 @@ impl Settings {
             merge_bytes: MIB / 4,
             backlog_bytes: 256 * MIB,
             busy_bytes: 160 * MIB,
-            keeping: Keeping::new(interval, history),
+            keeping: KeepRule::new(interval, history),
             recheck: (10 * interval).min(Duration::from_hours(1)),
             audit_interval: Duration::from_hours(24),
             full_after: Duration::from_mins(10),

@@ -21,6 +21,7 @@ pub mod find;
 pub mod history;
 mod hold;
 mod host;
+mod keeping;
 mod member;
 mod needs;
 mod packing;
@@ -38,9 +39,9 @@ mod writer;
 
 pub use calls::{Call, CutId, Order, Reply, Stage};
 pub use claim::claim;
-pub use history::Keeping;
 pub use hold::{Gate, Hold};
 pub use host::{Host, LogRead, Logs, RoundError, Settings, Store, is_lost};
+pub use keeping::KeepRule;
 pub use member::Member;
 pub use point::{Notice, Pack, PackName, Piece, Point, Revision, Row, point_object};
 pub use round::lead;

@@ -36,7 +36,7 @@ impl Span {
 
 /// An archive in a point.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Named {
+pub(super) struct NamedArchive {
     partition: TopicIdPartition,
     pub(super) span: Span,
     /// The random number of its newest segment.
@@ -47,7 +47,7 @@ pub(super) struct Named {
 struct OfPoint {
     packs: Vec<PackName>,
     /// In the order of their partitions.
-    archives: Vec<Named>,
+    archives: Vec<NamedArchive>,
 }
 
 /// Reads each point only once.
@@ -68,7 +68,7 @@ impl OfPoint {
                     start: archive.start,
                     ..Span::of(newest)
                 };
-                Some(Named {
+                Some(NamedArchive {
                     partition,
                     span,
                     newest: newest.random,
@@ -128,7 +128,7 @@ impl Needs {
     }
 
     /// Returns each point's archives from `first` on, unless that topic is erased there.
-    fn archives_from(&self, first: TopicIdPartition) -> impl Iterator<Item = &[Named]> {
+    fn archives_from(&self, first: TopicIdPartition) -> impl Iterator<Item = &[NamedArchive]> {
         self.points.iter().filter_map(move |(name, needs)| {
             let (newest, history) = self.newest.as_ref()?;
             let is_ignored = if name == newest {
@@ -141,7 +141,7 @@ impl Needs {
         })
     }
 
-    pub(super) fn archives(&self, id: TopicIdPartition) -> impl Iterator<Item = Named> {
+    pub(super) fn archives(&self, id: TopicIdPartition) -> impl Iterator<Item = NamedArchive> {
         self.archives_from(id)
             .flat_map(move |some| some.iter().take_while(move |one| one.partition == id))
             .copied()

@@ -76,7 +76,7 @@ impl Draft {
                 None if is_erased(id.topic_id) => self.erase(id.topic_id, row.first_round, row.packed_since),
                 None => {}
                 Some(topic) if compaction_erases(topic) => {
-                    self.erase(topic.id, row.first_round, row.packed_since)
+                    self.erase(topic.id, row.first_round, row.packed_since);
                 }
                 // It has opted out, and no later point knows its packs.
                 Some(_) => self.empty_since(row.packed_since),

@@ -8,7 +8,7 @@ use tidelog_cluster::image::{ClusterImage, MetadataIndex, TopicImage};
 use tidelog_types::archive::{Archive, Extent};
 use tidelog_types::{BrokerId, ClusterId, LeaderEpoch, Offset, TopicId, TopicIdPartition};
 
-use super::history::History;
+use super::keeping::History;
 use crate::objects::ObjectName;
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

@@ -14,14 +14,14 @@ use crate::list::Walk;
 use crate::segment::Footers as _;
 
 #[derive(Debug, Clone, Default)]
-pub(super) struct Mending {
+pub(super) struct Repair {
     /// The local start from which the last search found nothing to upload.
     searched: Option<Offset>,
     /// The number of the next generation, and the segments so far.
     next: Option<(u64, Box<Chain>)>,
 }
 
-impl Mending {
+impl Repair {
     /// Takes one turn. `lost` is the offset of a loss that a job has met. Returns false if there is
     /// nothing to do.
     pub(super) async fn advance(

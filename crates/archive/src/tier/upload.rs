@@ -9,7 +9,7 @@ use tidelog_types::mutant::{self, Mutant};
 use super::chain::{Chain, ready_end};
 use super::generation::{self, NextGeneration};
 use super::host::Host;
-use super::mend::Mending;
+use super::mend::Repair;
 use super::view::{Fault, View, Wake, between};
 
 /// A backlog of more turns than this is not measured again, which would take long.
@@ -48,7 +48,7 @@ pub(super) struct Uploads {
     /// each append to the same interval.
     first: Option<(Offset, i64)>,
     next: Option<Box<NextGeneration>>,
-    mending: Mending,
+    mending: Repair,
 }
 
 impl Uploads {

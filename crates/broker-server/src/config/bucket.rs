@@ -7,8 +7,7 @@ use tidelog_bucket::{Bucket, Settings, SettingsError};
 use tidelog_types::ClusterId;
 
 use super::raw::RawConfig;
-use super::validate::time_or_off;
-use super::{ConfigError, Sources, describe, figment};
+use super::{ConfigError, Sources, describe, figment, time_or_off};
 
 const INTERVALS_MS: RangeInclusive<u64> = 500..=3_600_000;
 

@@ -483,5 +483,22 @@ fn collect_leaves(value: &toml::Value, path: String, leaves: &mut Vec<(String, S
     }
 }
 
+/// Parses a duration, or `off`.
+fn time_or_off(key: &'static str, text: &str) -> Result<Option<Duration>, ConfigError> {
+    if text == "off" {
+        return Ok(None);
+    }
+    let days = jiff::SpanRelativeTo::days_are_24_hours();
+    let time = text.parse::<jiff::Span>().and_then(|span| span.to_duration(days));
+    let allowed = Duration::from_secs(1)..=Duration::from_hours(24 * 365);
+    match time.map(Duration::try_from) {
+        Ok(Ok(time)) if allowed.contains(&time) => Ok(Some(time)),
+        _ => Err(ConfigError::Invalid {
+            key,
+            problem: "must be a duration from 1s to 365d, such as `30m`, or `off`".to_owned(),
+        }),
+    }
+}
+
 #[cfg(test)]
 mod tests;

@@ -106,7 +106,7 @@ pub(super) fn validate(raw: &RawConfig) -> Result<Config, ConfigError> {
         bucket: BucketConfig::validate(raw)?,
         voters,
         auto_finalize: raw.cluster.auto_finalize,
-        replace_after: time_or_off("cluster.replace_after", &raw.cluster.replace_after)?,
+        replace_after: super::time_or_off("cluster.replace_after", &raw.cluster.replace_after)?,
         client_listeners,
         kafka_listeners,
         kafka: KafkaSettings {
@@ -386,23 +386,6 @@ fn topic_defaults(raw: &RawConfig) -> Result<TopicDefaults, ConfigError> {
         partitions,
         replication_factor,
     })
-}
-
-/// Parses a duration, or `off`.
-pub(super) fn time_or_off(key: &'static str, text: &str) -> Result<Option<Duration>, ConfigError> {
-    if text == "off" {
-        return Ok(None);
-    }
-    let days = jiff::SpanRelativeTo::days_are_24_hours();
-    let time = text.parse::<jiff::Span>().and_then(|span| span.to_duration(days));
-    let allowed = Duration::from_secs(1)..=Duration::from_hours(24 * 365);
-    match time.map(Duration::try_from) {
-        Ok(Ok(time)) if allowed.contains(&time) => Ok(Some(time)),
-        _ => Err(invalid(
-            key,
-            "must be a duration from 1s to 365d, such as `30m`, or `off`",
-        )),
-    }
 }
 
 fn stall_limit(raw: &RawConfig) -> Result<Duration, ConfigError> {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use tidelog_archive::objects::BucketError;
 use tidelog_archive::points::find::{self, FindError, Query, Source};
-use tidelog_archive::points::history::{self, Kept, Opened};
+use tidelog_archive::points::history::{self, KeptPoint, OpenPoint};
 use tidelog_archive::points::{Point, is_lost, restore, verify};
 use tidelog_broker::points::PointBucket;
 use tidelog_bucket::Bucket;
@@ -103,7 +103,7 @@ impl Plan {
         Ok(self.losses_of(&self.source.chosen).await?)
     }
 
-    async fn losses_of(&self, opened: &Opened) -> Result<BTreeMap<String, Vec<String>>, BucketError> {
+    async fn losses_of(&self, opened: &OpenPoint) -> Result<BTreeMap<String, Vec<String>>, BucketError> {
         let (point, mut losses) = (&opened.point, BTreeMap::<_, Vec<_>>::new());
         let mut note = |id, reason: &str| losses.entry(reason.to_owned()).or_default().push(self.name(id));
         for (id, lag) in point.behind() {
@@ -128,7 +128,7 @@ impl Plan {
         let time = whole_ms.and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
         RestoreError::Loss(match time {
             Some(time) => format!(
-                "{loss}. An earlier point is whole: restore it with --at {time}, or with bucket.recover_at"
+                "{loss}. An earlier point is intact: restore it with --at {time}, or with bucket.recover_at"
             ),
             None => loss,
         })
@@ -136,7 +136,7 @@ impl Plan {
 
     /// Returns the time of the newest earlier point without losses.
     pub async fn earlier_whole_ms(&self) -> Result<Option<i64>, RestoreError> {
-        let is_candidate = |kept: &&Kept| kept.is_whole && kept.cut_ms < self.point().cut_ms;
+        let is_candidate = |kept: &&KeptPoint| kept.is_whole && kept.cut_ms < self.point().cut_ms;
         for kept in self
             .kept()
             .await?
@@ -162,7 +162,7 @@ impl Plan {
         ))
     }
 
-    async fn kept(&self) -> Result<Vec<Kept>, BucketError> {
+    async fn kept(&self) -> Result<Vec<KeptPoint>, BucketError> {
         history::kept(&self.store, self.source.latest.0, &self.source.latest.1).await
     }
 
@@ -171,9 +171,12 @@ impl Plan {
     pub async fn verify(&self, progress: &impl Fn(u64)) -> Result<Vec<(String, String)>, RestoreError> {
         let reads = stream::iter(self.point().rows.keys()).map(async |id| {
             let faults = verify::read_all(&self.store, self.point(), *id, progress).await?;
-            Ok::<_, BucketError>(Vec::from_iter(
-                faults.into_iter().map(|fault| (self.name(*id), fault.text)),
-            ))
+            Ok::<_, BucketError>(
+                faults
+                    .into_iter()
+                    .map(|fault| (self.name(*id), fault.text))
+                    .collect::<Vec<_>>(),
+            )
         });
         Ok(reads.buffered(READS_AT_ONCE).try_concat().await?)
     }

@@ -114,7 +114,7 @@ pub use produce::{AppendInfo, AppendPermit, Produce, ProduceCompletion};
 pub use purged_index::PurgedIndex;
 pub(crate) use refill::{Refill, RefillError};
 pub use repair::RepairCounts;
-pub use retention_schedule::{DeletedBytes, Spared};
+pub use retention_schedule::{DeletedBytes, Reprieve};
 pub use scrub::ScrubPace;
 pub use stage_times::{ProduceStage, ProduceStages};
 pub use state::{Acks, FollowerWaker};

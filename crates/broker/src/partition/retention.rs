@@ -19,8 +19,9 @@ use tidelog_archive::tier::{Change, DiskState};
 use tidelog_cluster::image::{ClusterImage, TopicImage};
 use tidelog_replica::Progress;
 use tidelog_replica::retention::{
-    Check, ExpiredRange, INTERVALS_PER_CHECK, Moment, NextCheck, Plan, Policy, Starts, plan_with_hold,
+    ExpiredRange, INTERVALS_PER_CHECK, Moment, NextCheck, Plan, Policy, plan_with_hold,
 };
+use tidelog_replica::retention_check::{Check, Starts};
 use tidelog_types::advice::Explanation;
 use tidelog_types::{ErrorCode, LogIntervals, Offset, Refusal, TopicIdPartition};
 use tokio::sync::{mpsc, watch};
@@ -31,7 +32,7 @@ use super::context::DiskUse;
 use super::holds::HoldQuestion;
 use super::manager::ReplicaManager;
 use super::partition::Partition;
-use super::retention_schedule::{DeletedBytes, Spared};
+use super::retention_schedule::{DeletedBytes, Reprieve};
 use crate::clock::WallClock;
 use crate::ticks;
 
@@ -173,7 +174,7 @@ impl ReplicaManager {
     }
 
     /// Returns what the logs that this broker leads would lose, if retention did not rest.
-    pub(crate) fn spared(&self) -> BTreeMap<TopicIdPartition, Spared> {
+    pub(crate) fn spared(&self) -> BTreeMap<TopicIdPartition, Reprieve> {
         let mut all = self.context.retention.spared.lock().clone();
         all.retain(|id, _| self.partition(*id).is_some_and(|own| own.progress().is_some()));
         all
@@ -254,7 +255,7 @@ impl Partition {
         if let Some(expired) = plan.expired {
             let retention = &self.context.retention;
             if retention.rests.load(Ordering::Relaxed) {
-                let found = Spared {
+                let found = Reprieve {
                     records: expired.log_start.distance_from(bounds.offsets.log_start),
                     size_bytes: expired.size_bytes,
                 };

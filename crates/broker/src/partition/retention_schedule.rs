@@ -17,7 +17,7 @@ pub(crate) struct Retention {
     /// True from a restore until an operator resumes retention.
     pub(super) rests: AtomicBool,
     /// The least that each log would lose meanwhile.
-    pub(super) spared: Mutex<BTreeMap<TopicIdPartition, Spared>>,
+    pub(super) spared: Mutex<BTreeMap<TopicIdPartition, Reprieve>>,
     by_time_bytes: AtomicU64,
     by_size_bytes: AtomicU64,
     early_bytes: AtomicU64,
@@ -25,7 +25,7 @@ pub(crate) struct Retention {
 
 /// Records that retention would delete if it did not rest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
-pub struct Spared {
+pub struct Reprieve {
     pub records: u64,
     pub size_bytes: u64,
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message as _;
-use tidelog_archive::points::history::{Erasure, History, Kept};
+use tidelog_archive::points::history::{Erasure, History, KeptPoint};
 use tidelog_archive::points::{Notice, Pack, PackName, Piece, Point, Revision, Row};
 use tidelog_cluster::bucket::{Lag, PointName};
 use tidelog_cluster::level::FIFTH;
@@ -120,8 +120,8 @@ fn point_from(point: pb::RestorePoint) -> Option<Point> {
     })
 }
 
-fn kept_to(kept: &Kept) -> pb::restore_point::Kept {
-    pb::restore_point::Kept {
+fn kept_to(kept: &KeptPoint) -> pb::restore_point::KeptPoint {
+    pb::restore_point::KeptPoint {
         name: Some(point_name_to(kept.name)),
         cut_ms: kept.cut_ms,
         running_ms: kept.running_ms,
@@ -130,8 +130,8 @@ fn kept_to(kept: &Kept) -> pb::restore_point::Kept {
     }
 }
 
-fn kept_from(kept: &pb::restore_point::Kept) -> Option<Kept> {
-    Some(Kept {
+fn kept_from(kept: &pb::restore_point::KeptPoint) -> Option<KeptPoint> {
+    Some(KeptPoint {
         name: point_name_from(kept.name.as_ref()?)?,
         cut_ms: kept.cut_ms,
         running_ms: kept.running_ms,

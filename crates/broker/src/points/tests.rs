@@ -3,7 +3,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use prost::Message as _;
 use tidelog_archive::objects::FailureKind;
-use tidelog_archive::points::history::{Erasure, Kept};
+use tidelog_archive::points::history::{Erasure, KeptPoint};
 use tidelog_archive::points::{
     Call, CutId, Notice, Order, Pack, PackName, Piece, Point, Reply, Revision, Row, Stage, Store as _,
 };
@@ -128,14 +128,14 @@ fn point_keeps_its_purged_topics_and_its_history() {
     point.rows.get_mut(&ID).unwrap().first_round = 1;
     point.history.running_ms = 23;
     let (kept, erasure) = (
-        Kept::of(NAME, &point),
+        KeptPoint::of(NAME, &point),
         Erasure {
             round: 3,
             first_round: 1,
             packed_since: Some(2),
         },
     );
-    point.history.points.push(Kept {
+    point.history.points.push(KeptPoint {
         is_pinned: true,
         ..kept
     });

@@ -287,7 +287,7 @@ pub(super) fn warn_of_evicted(
         crate::report!(
             "tidelog: warning: this lacks the oldest {} of {}, which only the bucket has; keep the bucket too",
             plural(offsets, "record"),
-            super::backup::some_of(&names)
+            output::some_of(&names)
         );
     }
     Ok(names)

@@ -128,6 +128,22 @@ pub(crate) fn exact_moment(ms: i64) -> String {
     Timestamp::from_millisecond(ms).map_or_else(|_| ms.to_string(), |moment| format!("{moment:.3}"))
 }
 
+/// Names partitions in a sentence.
+pub(crate) fn some_of(names: &[String]) -> String {
+    const MAX_NAMED: usize = 10;
+    let more = names.len().saturating_sub(MAX_NAMED);
+    let rest = if more > 0 {
+        format!(" and {more} more")
+    } else {
+        String::new()
+    };
+    format!(
+        "{} ({}{rest})",
+        tidelog_types::plural(names.len(), "partition"),
+        names[..names.len() - more].join(", ")
+    )
+}
+
 /// Formats numbers for one table cell, separated by commas.
 pub(crate) fn join(numbers: &[u32]) -> String {
     if numbers.is_empty() {

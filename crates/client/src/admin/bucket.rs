@@ -28,9 +28,9 @@ pub struct TopicCopy {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub struct ExpiredRecords {
-    /// Their number.
+    /// Number of expired records.
     pub records: u64,
-    /// Their size.
+    /// Size of those records, in bytes.
     pub size_bytes: u64,
 }
 

@@ -64,3 +64,11 @@ pub struct ArchivesOutcome {
     /// One flag for each entry.
     pub accepted: Vec<bool>,
 }
+
+impl AlterArchives {
+    pub(crate) fn mends(&self) -> bool {
+        self.entries
+            .iter()
+            .any(|entry| matches!(entry.edit, ArchiveEdit::Mend(..)))
+    }
+}

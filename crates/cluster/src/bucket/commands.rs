@@ -4,8 +4,8 @@ use tidelog_types::archive::Archive;
 use tidelog_types::{BrokerId, LeaderEpoch, TopicIdPartition};
 
 use super::state::{PointName, PointSummary, Stop, SweepReport};
-use crate::command::CreateTopic;
 use crate::ids::BrokerIncarnation;
+use crate::new_topic::CreateTopic;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum BucketCommand {

@@ -49,8 +49,8 @@ impl<'a> Builder<'a> {
         }
     }
 
-    /// Among many dead entries, records that no worker saw join the runs beside them, which then have
-    /// their time of death. Otherwise a backlog that expires would fill the list.
+    /// Among many dead entries, records that no worker saw join the runs beside them, which then
+    /// have their time of death. Otherwise a backlog that expires would fill the list.
     fn set_dead(&mut self, id: TopicIdPartition, mut span: Span, mut state: State) {
         let list = &self.context.queue.partitions[&id].list;
         if state.deliveries == 0 && list.index().dead.len() >= DISTINCT_DEATHS {

@@ -7,8 +7,9 @@ use tidelog_history::EventKind;
 use tidelog_history::bucket_event::BucketEvent;
 use tidelog_replica::Progress;
 use tidelog_replica::retention::{
-    Check, INTERVALS_PER_CHECK, Moment, NextCheck, Plan, Policy, Reason, Starts, plan_with_hold,
+    INTERVALS_PER_CHECK, Moment, NextCheck, Plan, Policy, Reason, plan_with_hold,
 };
+use tidelog_replica::retention_check::{Check, Starts};
 use tidelog_types::{LogIntervals, TopicIdPartition};
 
 use super::Process;

@@ -64,7 +64,7 @@ impl BucketConfig {
             merge_bytes: 100 * random.between(2, 10),
             backlog_bytes: 100 * random.between(100, 2000),
             busy_bytes: segment_bytes * random.between(1, 4),
-            keeping: points::Keeping {
+            keeping: points::KeepRule {
                 length,
                 shortest: length.min(recheck),
                 recent: recheck,

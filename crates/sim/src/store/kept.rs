@@ -5,21 +5,11 @@ use std::sync::Arc;
 
 use tidelog_archive::objects::ObjectName;
 use tidelog_archive::points::{PackName, Point, history, point_object};
-use tidelog_cluster::bucket::PointName;
 use tidelog_history::bucket_event::BucketEvent;
-use tidelog_types::TopicId;
-use tidelog_types::archive::Extent;
 
 use super::client::{Direct, at_once};
-use super::model::{Contents, Store, id_of};
-use super::observer::needed_by_row;
-use super::restore::copy_of;
-
-/// A topic's segment, or its piece in a pack.
-type Part = (TopicId, ObjectName, Option<Extent>);
-
-/// The parts of each kept point that were not yet found lacking.
-pub(super) type Promises = BTreeMap<PointName, Vec<Part>>;
+use super::model::{Contents, Part, Store, id_of};
+use super::restore::{copy_of, needed_by_row};
 
 fn point_of(store: &Store, name: ObjectName) -> Option<Arc<Point>> {
     match store.contents.get(&name)? {

@@ -7,15 +7,18 @@ use std::time::Duration;
 use tidelog_archive::objects::{FailureKind, ObjectName};
 use tidelog_archive::points::{Notice, Point};
 use tidelog_archive::segment::Footer;
+use tidelog_cluster::bucket::PointName;
 use tidelog_history::bucket_event::ObjectId;
 use tidelog_types::archive::Extent;
-use tidelog_types::{BrokerId, ProducerState};
+use tidelog_types::{BrokerId, ProducerState, TopicId};
 
-use super::kept::Promises;
 use crate::disk::Batch;
 use crate::random::Random;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// A topic's segment, or its piece in a pack.
+pub(super) type Part = (TopicId, ObjectName, Option<Extent>);
 
 #[derive(Debug, Default)]
 pub(crate) struct Store {
@@ -29,7 +32,8 @@ pub(crate) struct Store {
     pub(crate) newest: Option<ObjectName>,
     /// The time at which the operator claims the folder back from another cluster.
     pub(crate) claim_at: Option<Duration>,
-    pub(super) promises: Promises,
+    /// The parts of each kept point that were not yet found lacking.
+    pub(super) promises: BTreeMap<PointName, Vec<Part>>,
 }
 
 #[derive(Debug, Clone)]

@@ -4,18 +4,18 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use tidelog_archive::objects::ObjectName;
-use tidelog_archive::points::{Point, Row};
+use tidelog_archive::points::Point;
 use tidelog_archive::segment::Segments as _;
 use tidelog_cluster::ClusterImage;
 use tidelog_cluster::image::TopicImage;
 use tidelog_history::bucket_event::{BucketEvent, LogCopy};
-use tidelog_types::archive::{Archive, Extent};
+use tidelog_types::archive::Archive;
 use tidelog_types::{TopicId, TopicIdPartition};
 
 use super::client::{Direct, at_once};
 use super::kept;
 use super::model::{Contents, Edit, Store, id_of};
-use super::restore::restore;
+use super::restore::{needed_by_row, restore};
 use crate::config::Config;
 use crate::recorder::RunStats;
 
@@ -39,25 +39,6 @@ pub(crate) fn needed_by(store: &mut Store, name: ObjectName) -> Vec<ObjectName> 
     let store = Direct::of(store);
     for (&id, row) in &point.rows {
         needed.extend(needed_by_row(&store, id, row).into_iter().map(|(name, _)| name));
-    }
-    needed
-}
-
-/// Returns a row's segments, and its packs with the places of its pieces.
-pub(super) fn needed_by_row(
-    store: &Direct<'_>,
-    id: TopicIdPartition,
-    row: &Row,
-) -> Vec<(ObjectName, Option<Extent>)> {
-    let mut needed: Vec<_> = row
-        .pieces
-        .iter()
-        .map(|piece| (piece.pack.object(), Some(piece.extent)))
-        .collect();
-    for mut archive in row.cover.into_iter().chain([row.archive]) {
-        archive.trim(row.start);
-        let segments = store.segments(id, &archive).into_iter();
-        needed.extend(segments.map(|(name, _)| (ObjectName::Segment(id, name), None)));
     }
     needed
 }

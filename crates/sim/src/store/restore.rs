@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use tidelog_archive::objects::BucketError;
-use tidelog_archive::points::Point;
+use tidelog_archive::objects::{BucketError, ObjectName};
 use tidelog_archive::points::restore::{self, Chunk, Sink};
+use tidelog_archive::points::{Point, Row};
 use tidelog_archive::segment::Segments as _;
 use tidelog_cluster::ClusterImage;
 use tidelog_coordinator::Machine as _;
@@ -14,6 +14,7 @@ use tidelog_history::event::{Owner, Value};
 use tidelog_replica::AbortedBatches;
 use tidelog_share::record::{Change, Disposition};
 use tidelog_transaction::IdState;
+use tidelog_types::archive::Extent;
 use tidelog_types::{
     Abort, LeaderEpoch, Offset, PartitionIndex, ProducerId, ProducerState, TopicId, TopicIdPartition,
     TransactionNumber, TransactionOutcome,
@@ -274,4 +275,23 @@ fn end_transactions(
         found.positions.push((owner, position));
     }
     found
+}
+
+/// Returns a row's segments, and its packs with the places of its pieces.
+pub(super) fn needed_by_row(
+    store: &Direct<'_>,
+    id: TopicIdPartition,
+    row: &Row,
+) -> Vec<(ObjectName, Option<Extent>)> {
+    let mut needed: Vec<_> = row
+        .pieces
+        .iter()
+        .map(|piece| (piece.pack.object(), Some(piece.extent)))
+        .collect();
+    for mut archive in row.cover.into_iter().chain([row.archive]) {
+        archive.trim(row.start);
+        let segments = store.segments(id, &archive).into_iter();
+        needed.extend(segments.map(|(name, _)| (ObjectName::Segment(id, name), None)));
+    }
+    needed
 }

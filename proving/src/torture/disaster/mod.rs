@@ -44,7 +44,7 @@ pub struct RestoreCounts {
     pub restored: usize,
     /// Age of the restore point when the disks were lost.
     pub point_age: Duration,
-    /// The same for the earlier points that were restored afterwards.
+    /// Ages of the earlier points that were restored afterwards.
     pub earlier_ages: Vec<Duration>,
 }
 
@@ -71,9 +71,9 @@ pub(super) async fn run(
     bucket.heal().await;
     let (store, store_faults) = (bucket.store.clone(), bucket.counts());
     let (history, mut times, mut restored) = (history.into_inner(), Vec::new(), Vec::new());
-    let mut at = Vec::new();
+    let mut at = None::<String>;
     while times.len() < RESTORES {
-        let report = store.recover(nemesis.cluster(), &Vec::from_iter(at.iter().map(String::as_str)))?;
+        let report = store.recover(nemesis.cluster(), at.as_deref().as_slice())?;
         let cut_ms = report["point_ms"].as_i64().context("the point's time")?;
         ensure!(!times.contains(&cut_ms), "the point of {cut_ms} came twice");
         times.push(cut_ms);
@@ -104,7 +104,7 @@ pub(super) async fn run(
             let next = points
                 .choose(random)
                 .context("no other whole point has the last load")?;
-            at = vec![format!("--at=@{}", next.time_ms)];
+            at = Some(format!("--at=@{}", next.time_ms));
             nemesis.destroy()?;
         }
     }

@@ -3,7 +3,7 @@
 use tidelog_cluster::configs::TopicConfigs;
 
 use super::*;
-use crate::points::{Keeping, history, verify};
+use crate::points::{KeepRule, history, verify};
 
 const MINUTE: Duration = Duration::from_mins(1);
 const DAY: Duration = Duration::from_hours(24);
@@ -11,7 +11,7 @@ const DAY: Duration = Duration::from_hours(24);
 impl World {
     fn with_history() -> (Self, TopicIdPartition) {
         let (mut world, id) = Self::begun();
-        world.settings.keeping = Keeping::new(MINUTE, DAY);
+        world.settings.keeping = KeepRule::new(MINUTE, DAY);
         (world, id)
     }
 
@@ -104,7 +104,7 @@ fn r37_neither_a_stop_nor_a_wrong_clock_ends_the_history() {
 #[test]
 fn b6_deleted_records_stay_until_their_last_point_goes() {
     let ((mut world, id), mut sweeper) = (World::with_history(), Sweeper::default());
-    world.settings.keeping = Keeping::new(MINUTE, 20 * MINUTE);
+    world.settings.keeping = KeepRule::new(MINUTE, 20 * MINUTE);
     let archive = world.upload(id, 3);
     world.commit(id, archive);
     world.set_log(id, 0..5, 0);
@@ -178,7 +178,7 @@ fn r38_cluster_that_went_back_keeps_the_later_points() {
     assert!(new.image().bucket.retention_rests);
     let now_ms = (0..90).map(|_| new.minute(&mut sweeper)).last().unwrap();
     assert_eq!(new.offsets_at(now_ms, id), [0, 1, 2, 3, 4]);
-    assert_eq!(new.offsets_at(late_ms, id), Vec::from_iter(0..9));
+    assert_eq!(new.offsets_at(late_ms, id), (0..9).collect::<Vec<_>>());
     assert_eq!(new.offsets_at(late_ms, later), [0, 1]);
 }
 
@@ -198,7 +198,7 @@ fn r38_claim_after_a_rollback_keeps_the_newer_point() {
         world.minute(&mut sweeper);
     }
     assert!(!world.image().bucket.awaits_audit());
-    assert_eq!(world.offsets_at(newer_ms, id), Vec::from_iter(0..9));
+    assert_eq!(world.offsets_at(newer_ms, id), (0..9).collect::<Vec<_>>());
 }
 
 #[test]
@@ -216,7 +216,7 @@ fn lost_segment_is_one_fault_and_hides_no_other() {
         world.objects.borrow_mut().retain(|name, _| !is_lost(name));
         let reads = std::cell::Cell::new(0);
         let faults = done(verify::read_all(&world, &point, id, &|_| {
-            reads.set(reads.get() + 1)
+            reads.set(reads.get() + 1);
         }))
         .unwrap();
         assert_eq!(

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidelog_archive::objects::BucketError;
-use tidelog_archive::points::history::{self, Kept, Opened};
+use tidelog_archive::points::history::{self, KeptPoint, OpenPoint};
 use tidelog_archive::points::{Point, Store as _, verify};
 use tidelog_cluster::TopicImage;
 use tidelog_cluster::bucket::{BucketCommand, PointName};
@@ -124,7 +124,7 @@ impl BucketService {
             .with_advice("choose another time, or pass --accept-loss to go on without those records"))
     }
 
-    async fn kept(&self) -> Result<(Arc<Point>, Vec<Kept>), Refusal> {
+    async fn kept(&self) -> Result<(Arc<Point>, Vec<KeptPoint>), Refusal> {
         let (store, base) = (self.points.store()?, self.metadata.image().bucket.base());
         let name = base.ok_or_else(|| {
             Refusal::new(ErrorCode::InvalidRequest, "the bucket has no restore point yet")
@@ -136,7 +136,7 @@ impl BucketService {
     }
 
     /// Reads the last point up to a time, or the newest.
-    pub(super) async fn open(&self, at_ms: Option<i64>) -> Result<Opened, Refusal> {
+    pub(super) async fn open(&self, at_ms: Option<i64>) -> Result<OpenPoint, Refusal> {
         let _turn = self.reading.lock().await;
         let (newest, kept) = self.kept().await?;
         let chosen = at_ms.map_or(kept.last().copied(), |at_ms| history::at(&kept, at_ms));
@@ -153,7 +153,7 @@ impl BucketService {
     }
 }
 
-fn source_in<'a>(opened: &'a Opened, name: &TopicName) -> Result<&'a Arc<TopicImage>, Refusal> {
+fn source_in<'a>(opened: &'a OpenPoint, name: &TopicName) -> Result<&'a Arc<TopicImage>, Refusal> {
     let image = &opened.point.image;
     let deleted = || {
         image

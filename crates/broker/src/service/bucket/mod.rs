@@ -19,13 +19,13 @@ use tokio::time::Instant;
 
 pub use self::history::TopicFromPoint;
 use self::problems::Facts;
-pub use self::refill::{Refilled, Refills};
+pub use self::refill::{RefillResult, Refills};
 use super::Caller;
 use super::access::Operation;
 use super::change::change;
 use crate::clock::machine_ms;
 use crate::metrics::expose_bucket;
-use crate::partition::{ReplicaManager, Spared};
+use crate::partition::{ReplicaManager, Reprieve};
 use crate::points::{CheckResult, Points};
 
 const CHECK_TIMEOUT: Duration = Duration::from_secs(8);
@@ -121,9 +121,9 @@ impl BucketService {
         caller: &Caller,
         is_dry_run: bool,
         within: Duration,
-    ) -> Result<Option<BTreeMap<String, Spared>>, Refusal> {
+    ) -> Result<Option<BTreeMap<String, Reprieve>>, Refusal> {
         self.admit(caller)?;
-        let (image, mut topics) = (self.metadata.image(), BTreeMap::<_, Spared>::new());
+        let (image, mut topics) = (self.metadata.image(), BTreeMap::<_, Reprieve>::new());
         if !image.bucket.retention_rests {
             return Ok(None);
         }

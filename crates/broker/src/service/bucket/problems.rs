@@ -163,7 +163,7 @@ impl Facts<'_> {
             found.push((
                 Notice,
                 fact,
-                "they may have the only copy of a later topic's records. Delete them by hand if nobody needs those",
+                "they may have the only copy of a later topic's records. Delete them by hand only if those are not needed",
             ));
         }
         found

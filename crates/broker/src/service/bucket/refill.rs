@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures::future::{BoxFuture, try_join_all};
 use tidelog_archive::list::Walk;
 use tidelog_archive::objects::{BucketError, ObjectName};
-use tidelog_archive::points::history::Opened;
+use tidelog_archive::points::history::OpenPoint;
 use tidelog_archive::points::restore::{self, Sink as _};
 use tidelog_archive::points::{Point, Store as _, verify};
 use tidelog_bucket::Bucket;
@@ -40,7 +40,7 @@ pub struct Refills {
 }
 
 #[derive(Debug, Clone, Copy)]
-pub struct Refilled {
+pub struct RefillResult {
     pub partition: PartitionIndex,
     pub end: Offset,
     pub has_open_transaction: bool,
@@ -64,7 +64,7 @@ fn refused(text: impl Into<String>, advice: &str) -> Refusal {
 
 impl BucketService {
     /// Leaves out the partitions that have a leader.
-    pub async fn refill(&self, caller: &Caller, request: Refills) -> Result<Vec<Refilled>, Refusal> {
+    pub async fn refill(&self, caller: &Caller, request: Refills) -> Result<Vec<RefillResult>, Refusal> {
         self.admit(caller)?;
         let _turn = self.refilling.lock().await;
         let topic = self.await_topic(&request.topic).await?;
@@ -134,7 +134,7 @@ impl BucketService {
     }
 }
 
-fn source_of(copy: &TopicImage, opened: &Opened) -> Result<TopicId, Refusal> {
+fn source_of(copy: &TopicImage, opened: &OpenPoint) -> Result<TopicId, Refusal> {
     let mut sources = opened.point.rows.keys().map(|id| id.topic_id);
     let source = sources.find(|id| tag_of(*id, opened.name) == copy.id.0.as_u64_pair().0);
     source.filter(|id| !opened.erased.contains(id)).ok_or_else(|| {
@@ -205,13 +205,13 @@ impl Job<'_> {
         Some(refused(format!("broker {holder} has all its records"), advice))
     }
 
-    async fn run(&self, index: PartitionIndex) -> Result<Refilled, Refusal> {
+    async fn run(&self, index: PartitionIndex) -> Result<RefillResult, Refusal> {
         self.fill(index)
             .await
             .map_err(|RefillError(refusal)| self.about(index, refusal))
     }
 
-    async fn fill(&self, index: PartitionIndex) -> Result<Refilled, RefillError> {
+    async fn fill(&self, index: PartitionIndex) -> Result<RefillResult, RefillError> {
         let (service, from) = (self.service, self.in_point(index));
         let (store, replicas) = (service.points.store()?, &service.replicas);
         let id = TopicIdPartition {
@@ -255,7 +255,7 @@ impl Job<'_> {
                 return Err(lacking(&cause).into());
             }
         }
-        let done = Refilled {
+        let done = RefillResult {
             partition: index,
             end: log.settle().await?,
             has_open_transaction: log.has_open_transaction(),

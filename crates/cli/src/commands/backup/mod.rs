@@ -16,7 +16,6 @@ use serde::Serialize;
 use tidelog_broker_server::offline::SAVED_FILE;
 use tidelog_record::Batch;
 use tidelog_toolkit::units::duration;
-use tidelog_types::plural;
 
 use self::destination::{Destination, sync_folder_of, write_durably};
 use self::manifest::{Content, Manifest};
@@ -26,9 +25,6 @@ use super::log;
 use crate::args::ConnectFlags;
 use crate::exit::{Exit, Failure};
 use crate::output::{self, OutputFlag};
-
-/// Maximum number of partitions that a sentence names.
-const MAX_NAMED: usize = 10;
 
 /// Flags of `tidelog backup`.
 #[derive(Debug, Args)]
@@ -162,7 +158,7 @@ pub(crate) fn run(flags: &Flags) -> Result<()> {
     };
     for (names, why) in [(&shown.absent, "does not hold"), (&shown.behind, "is behind in")] {
         if !names.is_empty() {
-            let (broker, names) = (owner.broker, some_of(names));
+            let (broker, names) = (owner.broker, output::some_of(names));
             crate::report!("tidelog: warning: broker {broker} {why} {names}; back up other brokers too");
         }
     }
@@ -253,19 +249,4 @@ fn first_problem(copy: &Path, pace: &mut Pace) -> Result<Option<String>> {
         }
     }
     Ok(None)
-}
-
-/// Names partitions in a sentence.
-pub(super) fn some_of(names: &[String]) -> String {
-    let more = names.len().saturating_sub(MAX_NAMED);
-    let rest = if more > 0 {
-        format!(" and {more} more")
-    } else {
-        String::new()
-    };
-    format!(
-        "{} ({}{rest})",
-        plural(names.len(), "partition"),
-        names[..names.len() - more].join(", ")
-    )
 }

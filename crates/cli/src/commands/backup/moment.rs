@@ -13,9 +13,10 @@ use tidelog_storage::{DirectoryMeta, ReadOnlyStore, RocksStore};
 use tidelog_toolkit::moves::Survey;
 use tidelog_types::{BrokerId, PartitionRegistration};
 
-use super::{Flags, some_of};
+use super::Flags;
 use crate::commands::{self, Effect, log};
 use crate::exit::{Exit, Failure};
+use crate::output::some_of;
 use crate::staleness::refuse_stale;
 
 const INTERVAL: Duration = Duration::from_secs(1);

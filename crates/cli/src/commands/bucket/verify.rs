@@ -33,7 +33,7 @@ pub(crate) struct Flags {
 }
 
 #[derive(Serialize)]
-struct Verified {
+struct Verification {
     point_ms: i64,
     read_bytes: u64,
     faults: Vec<Fault>,
@@ -58,7 +58,7 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
         format!("read {}", ByteSize(read_bytes.get()))
     })
     .await?;
-    let shown = Verified {
+    let shown = Verification {
         point_ms: plan.point().cut_ms,
         read_bytes: read_bytes.get(),
         faults: faults

@@ -12,10 +12,10 @@ use tidelog_types::{BrokerId, ClusterId, plural};
 use uuid::Uuid;
 
 use super::{Flags, await_silence, refuse_living_cluster};
-use crate::commands::backup::some_of;
 use crate::commands::bucket::{find_point, reporting};
 use crate::commands::{confirm, runtime};
 use crate::exit::{Exit, Failure};
+use crate::output::some_of;
 use crate::output::{self, OutputFormat, join};
 
 /// The JSON output.

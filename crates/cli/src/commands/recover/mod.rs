@@ -71,7 +71,7 @@ pub(crate) struct Flags {
     /// Go on although some partitions have lost acknowledged records
     #[arg(long)]
     accept_loss: bool,
-    /// Go on although the old cluster may still run. It then takes no more writes
+    /// Go on although the old cluster may still run. It then no longer takes writes
     #[arg(long)]
     force: bool,
     /// Join the cluster that was created from another directory, instead of creating one

@@ -6,8 +6,8 @@ use tidelog_broker_server::offline::{Gaps, SavedMetadata};
 use tidelog_cluster::recovery::{Loss, Recovery};
 use tidelog_types::{BrokerId, TopicIdPartition, plural};
 
-use crate::commands::backup::some_of;
 use crate::output;
+use crate::output::some_of;
 
 /// The JSON output.
 #[derive(Debug, Serialize)]

@@ -1,4 +1,4 @@
-//! What history adds to the bucket's bytes and requests. Two brokers get the same steady load, one
+//! The bytes and requests that history adds. Two brokers get the same steady load, one
 //! with a day of history and one without. A day lasts 30 s.
 
 use std::time::Duration;

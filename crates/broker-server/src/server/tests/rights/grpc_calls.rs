@@ -59,6 +59,8 @@ async fn first<R>(opened: Result<Response<Streaming<R>>, Status>) -> Result<Resp
     opened?.into_inner().message().await.map(Response::new)
 }
 
+mod bucket;
+
 fn schema_rows() -> Vec<Row> {
     fn subject(target: &Target) -> String {
         format!("{}-value", target.topic)
@@ -304,36 +306,6 @@ fn admin_rows() -> Vec<Row> {
         unary!("Admin.SetMoveRate", [Cluster(Alter)], admin.set_move_rate, |t| {
             v1::SetMoveRateRequest::default()
         }),
-        unary!("Admin.CheckBucket", [Cluster(Alter)], admin.check_bucket, |t| {
-            v1::CheckBucketRequest::default()
-        }),
-        unary!("Admin.ClaimBucket", [Cluster(Alter)], admin.claim_bucket, |t| {
-            v1::ClaimBucketRequest::default()
-        }),
-        unary!(
-            "Admin.ListRestorePoints",
-            [Cluster(Describe)],
-            admin.list_restore_points,
-            |t| v1::ListRestorePointsRequest::default()
-        ),
-        unary!(
-            "Admin.CreateTopicFromPoint",
-            [Cluster(Alter)],
-            admin.create_topic_from_point,
-            |t| v1::CreateTopicFromPointRequest::default()
-        ),
-        unary!(
-            "Admin.RefillPartitions",
-            [Cluster(Alter)],
-            admin.refill_partitions,
-            |t| v1::RefillPartitionsRequest::default()
-        ),
-        unary!(
-            "Admin.ResumeRetention",
-            [Cluster(Alter)],
-            admin.resume_retention,
-            |t| v1::ResumeRetentionRequest::default()
-        ),
         unary!("Admin.RetireBroker", [Cluster(Alter)], admin.retire_broker, |t| {
             v1::RetireBrokerRequest {
                 broker_id: 1,
@@ -674,10 +646,16 @@ fn declaration_row() -> Row {
 }
 
 fn rows() -> Vec<Row> {
-    [log_rows(), group_rows(), admin_rows(), security_rows()]
-        .into_iter()
-        .flatten()
-        .collect()
+    [
+        log_rows(),
+        group_rows(),
+        admin_rows(),
+        bucket::rows(),
+        security_rows(),
+    ]
+    .into_iter()
+    .flatten()
+    .collect()
 }
 
 /// The parts of a protobuf descriptor set that name the methods.

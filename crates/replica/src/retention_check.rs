@@ -3,7 +3,7 @@
 use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{LogIntervals, Offset};
 
-use super::{Moment, NextCheck, Plan, Policy, pause_ms, plan};
+use crate::retention::{Moment, NextCheck, Plan, Policy, pause_ms, plan};
 use crate::{Progress, Replica};
 
 #[derive(Debug, Clone, Copy)]
