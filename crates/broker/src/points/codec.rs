@@ -120,8 +120,8 @@ fn point_from(point: pb::RestorePoint) -> Option<Point> {
     })
 }
 
-fn kept_to(kept: &KeptPoint) -> pb::restore_point::KeptPoint {
-    pb::restore_point::KeptPoint {
+fn kept_to(kept: &KeptPoint) -> pb::restore_point::Kept {
+    pb::restore_point::Kept {
         name: Some(point_name_to(kept.name)),
         cut_ms: kept.cut_ms,
         running_ms: kept.running_ms,
@@ -130,7 +130,7 @@ fn kept_to(kept: &KeptPoint) -> pb::restore_point::KeptPoint {
     }
 }
 
-fn kept_from(kept: &pb::restore_point::KeptPoint) -> Option<KeptPoint> {
+fn kept_from(kept: &pb::restore_point::Kept) -> Option<KeptPoint> {
     Some(KeptPoint {
         name: point_name_from(kept.name.as_ref()?)?,
         cut_ms: kept.cut_ms,
