@@ -80,6 +80,7 @@ fn file_passes_on_every_documented_option() -> Result<()> {
             .any(|start| line.starts_with(start))
     });
     let names = rows.flat_map(|row| row.split('`').skip(1).step_by(2));
+    let names = names.filter_map(|text| text.split('=').next());
     let names: Vec<_> = names.filter(|name| name.contains('_')).collect();
     assert!(names.len() >= 9, "{names:?}");
     for name in names {
