@@ -222,8 +222,10 @@ async fn wait_until_joined(shared: &Shared, timeout: Duration) -> Result<()> {
     let mut identities = shared.identities();
     let deadline = Instant::now() + timeout;
     loop {
+        // In the other order, this would mark the signal of an end between the two as seen.
+        let has_joined = identities.borrow_and_update().epoch > 0;
         shared.check()?;
-        if identities.borrow_and_update().epoch > 0 {
+        if has_joined {
             return Ok(());
         }
         if tokio::time::timeout_at(deadline, identities.changed())
