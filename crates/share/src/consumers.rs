@@ -127,8 +127,9 @@ impl Consumers {
         self.ranked > 0
     }
 
-    pub(crate) fn is_in_term(&self, consumer: &Consumer) -> bool {
-        self.now < consumer.until
+    /// True if the consumer was active within this time, which is at most [`CREDIT_TERM`].
+    pub(crate) fn is_in_term(&self, consumer: &Consumer, term: Duration) -> bool {
+        self.now + CREDIT_TERM < consumer.until + term
     }
 
     /// Returns true if a term may have ended.

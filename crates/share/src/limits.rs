@@ -27,6 +27,8 @@ pub const UNREADABLE_PAUSE: Duration = Duration::from_secs(1);
 pub const REPLICATION_WAIT: Duration = Duration::from_millis(500);
 /// Time for which the room of a consumer counts although it does not ask for records (W15).
 pub const CREDIT_TERM: Duration = Duration::from_secs(5);
+/// Time for which its room keeps records from lower priorities. Its broker may be frozen.
+pub const RANK_TERM: Duration = Duration::from_secs(1);
 /// Time for which other workers leave such a consumer its part of new records.
 pub const SHARE_TERM: Duration = Duration::from_millis(250);
 /// Maximum number of entries that one decision changes in bulk, which keeps it within one batch.

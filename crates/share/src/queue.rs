@@ -12,6 +12,7 @@ use crate::command::Credit;
 use crate::consumers::Consumers;
 use crate::ids::SessionId;
 use crate::index::Rules;
+use crate::limits::CREDIT_TERM;
 use crate::meter::Meter;
 use crate::partition::{Job, Partition, Source};
 use crate::report::Totals;
@@ -178,23 +179,23 @@ impl Queue {
 
     /// Returns the consumers that can take more records, each with their number (W15).
     pub(crate) fn rooms(&self) -> impl Iterator<Item = (Credit, u64)> {
-        self.rooms_of(true)
+        self.rooms_of(CREDIT_TERM, true)
     }
 
-    /// Like [`Self::rooms`], without those that have stopped reading. Records must not wait for
+    /// Like [`Self::rooms`], without those that have not read for `term`. Records must not wait for
     /// such a consumer, since it may never go on.
-    pub(crate) fn active_rooms(&self) -> impl Iterator<Item = (Credit, u64)> {
-        self.rooms_of(false)
+    pub(crate) fn active_rooms(&self, term: Duration) -> impl Iterator<Item = (Credit, u64)> {
+        self.rooms_of(term, false)
     }
 
-    fn rooms_of(&self, counts_paused: bool) -> impl Iterator<Item = (Credit, u64)> {
+    fn rooms_of(&self, term: Duration, counts_paused: bool) -> impl Iterator<Item = (Credit, u64)> {
         let max_locks = self.image.as_ref().map_or(0, |image| image.settings.max_locks);
         let most = u64::from(max_locks) * self.partitions.len() as u64;
         let known = self.consumers.known.iter();
         known.filter_map(move |(&session, one)| {
             let held = self.acquired_by(session);
             // AMQP's consumer may pause its reading during a job. Its broker then renews its locks.
-            let is_present = self.consumers.is_in_term(one)
+            let is_present = self.consumers.is_in_term(one, term)
                 || self.waiters.get(session).is_some()
                 || (counts_paused && one.credit.is_amqp && held > 0);
             let room = one.window.min(most).saturating_sub(held);
@@ -203,7 +204,7 @@ impl Queue {
     }
 
     pub(crate) fn amqp_room(&self) -> u64 {
-        self.active_rooms()
+        self.active_rooms(CREDIT_TERM)
             .filter(|(credit, _)| credit.is_amqp)
             .map(|(_, room)| room)
             .sum()

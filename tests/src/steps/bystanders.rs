@@ -2,17 +2,20 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use serde_json::{Value, json};
+use tidelog_amqp::Method;
+use tidelog_amqp::Value::Integer;
+use tidelog_amqp::method::Consume;
 use tidelog_client::NewQueue;
 
 use super::queues;
 use crate::amqp::client::AmqpClient;
-use crate::amqp::methods::{Flag, ack, bind, cancel, consume, declare, delete};
+use crate::amqp::methods::{Flag, ack, bind, cancel, consume, declare, declare_with, delete, table};
 use crate::cluster::Cluster;
 use crate::cluster::api::Api;
 use crate::sqs::client::{SqsClient, url};
-use crate::{amqp, sqs};
+use crate::{amqp, sqs, wait};
 
 /// The flags that the brokers need.
 pub const LISTEN: [&str; 4] = [amqp::LISTEN[0], amqp::LISTEN[1], sqs::LISTEN[0], sqs::LISTEN[1]];
@@ -23,6 +26,8 @@ enum Work {
     Messages(AmqpClient),
     Broadcasts(AmqpClient),
     Topology(AmqpClient),
+    /// The second client is a consumer with a higher priority, at the victim.
+    Standby(AmqpClient, Box<AmqpClient>),
     Sqs(SqsClient),
     Http(Api),
 }
@@ -72,6 +77,10 @@ pub async fn prepare(cluster: &Cluster, victim: u32, count: u32) -> Result<(Amqp
                 Work::Topology(connect().await?),
             ),
             (
+                "AMQP: stand by for a consumer at the victim",
+                Work::Standby(connect().await?, Box::new(amqp::connect(cluster, victim).await?)),
+            ),
+            (
                 "SQS: send, receive, delete",
                 Work::Sqs(SqsClient::of(cluster)?.only_at(id)),
             ),
@@ -87,6 +96,7 @@ pub async fn prepare(cluster: &Cluster, victim: u32, count: u32) -> Result<(Amqp
                         .call_all([declare(&queue, Flag::Durable), consume(&queue)])
                         .await?;
                 }
+                Work::Standby(client, preferred) => stand_by(client, preferred, &queue).await?,
                 Work::Sqs(client) => drop(client.call("CreateQueue", &json!({"QueueName": queue})).await?),
                 Work::Http(_) => drop(admin.create_queue(NewQueue::with_own_topic(&queue)).await?),
                 Work::Broadcasts(_) | Work::Topology(_) => {}
@@ -119,11 +129,38 @@ impl Bystander {
                     watch.time(client.call(method)).await?;
                 }
             }
+            Work::Standby(client, _) => watch.time(take_over(client, queue)).await?,
             Work::Sqs(client) => by_sqs(client, &url(queue), &mut watch).await?,
             Work::Http(api) => by_http(api, queue, &mut watch).await?,
         }
         Ok(watch.0)
     }
+}
+
+async fn stand_by(client: &mut AmqpClient, preferred: &mut AmqpClient, queue: &str) -> Result<()> {
+    let limits = [
+        ("x-max-length", Integer(10_000)),
+        ("x-overflow", "reject-publish".into()),
+    ];
+    client
+        .call_all([declare_with(queue, Flag::Durable, &limits), consume(queue)])
+        .await?;
+    let first = Method::BasicConsume(Consume {
+        queue: queue.to_owned(),
+        arguments: table(&[("x-priority", Integer(1))]),
+        ..Consume::default()
+    });
+    preferred.call(first).await.map(drop)
+}
+
+/// Publishes until a message arrives. The first may go to the victim, and stay locked there.
+async fn take_over(client: &mut AmqpClient, queue: &str) -> Result<()> {
+    wait::until("a message for the standby", queues::TIMEOUT, async || {
+        client.put("", queue, "m").await?;
+        ensure!(!std::mem::take(&mut client.inbox.deliveries).is_empty());
+        Ok(())
+    })
+    .await
 }
 
 async fn by_sqs(client: &SqsClient, url: &str, watch: &mut Stopwatch) -> Result<()> {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::command::Acquire;
 use crate::ids::SessionId;
-use crate::limits::MAX_ACQUIRED_RECORDS;
+use crate::limits::{MAX_ACQUIRED_RECORDS, RANK_TERM};
 use crate::queue::Queue;
 
 /// The division of one decision. The waiting workers take their parts in turn.
@@ -36,7 +36,7 @@ impl<'a> Division<'a> {
         for (credit, room) in queue
             .consumers
             .are_ranked()
-            .then(|| queue.active_rooms())
+            .then(|| queue.active_rooms(RANK_TERM))
             .into_iter()
             .flatten()
         {

@@ -10,7 +10,7 @@ use tidelog_types::{BrokerEpoch, BrokerId};
 use super::RELEASE;
 use super::rig::{Rig, place};
 use crate::command::Outcome;
-use crate::limits::{CREDIT_TERM, SHARE_TERM};
+use crate::limits::{CREDIT_TERM, RANK_TERM, SHARE_TERM};
 use crate::record::DeadCause;
 use crate::report::Phase;
 use crate::scan::EXPIRES_AT_HEADER;
@@ -98,7 +98,7 @@ fn consumer_that_stopped_reading_keeps_nothing_from_a_lower_priority() {
     let standby = rig.consume(2, 100, 0);
     rig.publish(9);
     assert_eq!(count(&mut rig, standby), 0);
-    rig.pass(CREDIT_TERM + SHARE_TERM);
+    rig.pass(RANK_TERM + SHARE_TERM);
     assert_eq!(count(&mut rig, standby), 9);
 }
 

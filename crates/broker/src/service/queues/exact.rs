@@ -53,7 +53,7 @@ impl QueueService {
             let counts = sum_of(&report, &readable);
             let letters = counts.dead * u64::from(queue.settings.awaits_route);
             let room = (max_length + report.room).saturating_sub(counts.available + letters);
-            if !report.awaits_consumers || Instant::now() >= deadline {
+            if room > 0 || !report.awaits_consumers || Instant::now() >= deadline {
                 return Ok(room);
             }
             // A refusal now would lose a dead letter that the next consumer has room for.
