@@ -245,6 +245,8 @@ pub enum Task {
     Clean(TopicIdPartition),
     /// Drops the live records of a deleted queue (W18).
     Clear(TopicIdPartition),
+    /// Stores a changed delay or time to live (W20).
+    Retime(TopicIdPartition),
     /// Marks records dead that have used up their deliveries or their time.
     Expire(TopicIdPartition),
     /// Removes the oldest dead records of a full list (W7).

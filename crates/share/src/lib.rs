@@ -68,6 +68,9 @@
 //!   those are the ones that had expired, or exceeded its length, before it scanned them.
 //! - W19: A queue takes over only the runs that its share has room for. With a time to live, it
 //!   knows only its next few records, unless newer ones may overtake or push out those.
+//! - W20: After a change of the delay or the time to live, a queue scans its open records again.
+//!   None expires meanwhile. No delay gets longer, and one that ends within 15 minutes stays, as
+//!   in SQS, unless its record would expire first.
 //!
 //! # Invariants
 //!

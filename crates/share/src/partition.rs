@@ -14,7 +14,7 @@ use crate::filters::Filters;
 use crate::ids::Span;
 use crate::limits::CREDIT_TERM;
 use crate::list::List;
-use crate::record::{Bounds, Change, FinishedEntry, Key, State};
+use crate::record::{Bounds, Change, FinishedEntry, Key, State, Timing};
 use crate::report::{Density, Hindrance};
 
 #[derive(Debug, Default)]
@@ -129,6 +129,15 @@ impl Partition {
         self.bounds?.leader_epoch
     }
 
+    pub(crate) fn timing(&self) -> Option<Timing> {
+        self.bounds?.timing
+    }
+
+    /// Returns the offset from which the entries must be scanned again (W20).
+    pub(crate) fn stale_from(&self) -> Option<Offset> {
+        self.timing()?.stale_from
+    }
+
     /// True if the leader has not confirmed the list yet, and so may lack its last records.
     pub(crate) fn has_new_leader(&self) -> bool {
         matches!(
@@ -210,15 +219,17 @@ impl Partition {
     /// Returns the records whose time to live has ended, unless they are on their way (W16).
     pub(crate) fn expired(&self, now_ms: i64) -> impl Iterator<Item = Span> {
         let due = self.list.index().expiries.range(..=(now_ms, Offset::MAX));
-        due.filter_map(move |&(at_ms, last)| {
-            let (span, state) = self.list.get(last);
-            match self.promised {
-                _ if state.deliveries > 0 || state.visible.at_ms != 0 => Some(span),
-                _ if self.has_grace && at_ms > now_ms - CREDIT_TERM.as_millis() as i64 => None,
-                Some((end, _)) => span.overlap(Span::new(end, Offset::MAX)),
-                None => Some(span),
-            }
-        })
+        let is_current = self.stale_from().is_none();
+        due.take_while(move |_| is_current)
+            .filter_map(move |&(at_ms, last)| {
+                let (span, state) = self.list.get(last);
+                match self.promised {
+                    _ if state.deliveries > 0 || state.visible.at_ms != 0 => Some(span),
+                    _ if self.has_grace && at_ms > now_ms - CREDIT_TERM.as_millis() as i64 => None,
+                    Some((end, _)) => span.overlap(Span::new(end, Offset::MAX)),
+                    None => Some(span),
+                }
+            })
     }
 
     /// Returns the dead records, except those that the dead-letter topic has just refused.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidelog_cluster::image::MetadataIndex;
+use tidelog_cluster::queue::QueueSettings;
 use tidelog_coordinator::Now;
 use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{Actor, LeaderEpoch, Offset, PartitionIndex};
@@ -45,7 +46,7 @@ impl Change {
     /// filter or user is gone. Older metadata may just not have it yet.
     pub(crate) fn judged_from(&self) -> Option<MetadataIndex> {
         match self {
-            Self::Bounds(Some(bounds)) => Some(bounds.known_at),
+            Self::Bounds(Some(bounds)) => Some(bounds.known_at).max(bounds.timing.map(|own| own.known_at)),
             Self::Filters(Some(filters)) => Some(MetadataIndex(filters.known_at.0.saturating_add(1))),
             Self::Open(_, Some(entry)) => entry
                 .state
@@ -78,6 +79,38 @@ pub struct Bounds {
     /// A version of the metadata in which the queue has this partition. A coordinator whose
     /// metadata is older must not conclude that the queue is gone.
     pub known_at: MetadataIndex,
+    /// `None` below feature level 6.
+    pub timing: Option<Timing>,
+}
+
+/// The configs from which the entries have their times (W20).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Timing {
+    pub delay: Duration,
+    pub time_to_live: Option<Duration>,
+    /// A version of the metadata that has them. A coordinator with an older one keeps them.
+    pub known_at: MetadataIndex,
+    /// The entries from this offset on still have their times from earlier configs.
+    pub stale_from: Option<Offset>,
+    /// True if one of those configs had a longer time to live.
+    pub shortens: bool,
+}
+
+impl Timing {
+    pub(crate) const fn of(settings: &QueueSettings, known_at: MetadataIndex) -> Self {
+        Self {
+            delay: settings.delay,
+            time_to_live: settings.time_to_live,
+            known_at,
+            stale_from: None,
+            shortens: false,
+        }
+    }
+
+    pub(crate) fn is_outdated(self, settings: &QueueSettings, metadata: MetadataIndex) -> bool {
+        metadata >= self.known_at
+            && (self.delay, self.time_to_live) != (settings.delay, settings.time_to_live)
+    }
 }
 
 /// Neighbouring open records in the same state.

@@ -24,7 +24,7 @@ pub const DELIVER_AT_HEADER: &str = "tidelog.deliver-at";
 /// The header with the end of the record's time to live, in milliseconds since 1970.
 pub const EXPIRES_AT_HEADER: &str = "tidelog.expires-at";
 /// Times are rounded up to this many milliseconds, so that neighbours share an entry.
-const ROUNDING_MS: i64 = 100;
+pub(crate) const ROUNDING_MS: i64 = 100;
 /// A shorter time to live counts as this one, so that a waiting worker still gets the record.
 const MIN_LIFETIME_MS: i64 = 50;
 /// The lowest priority that a quorum queue treats as high.

@@ -14,7 +14,7 @@ use crate::limits::{CREDIT_TERM, Limits};
 use crate::lookahead::Lookahead;
 use crate::partition::{Partition, Source};
 use crate::queue::Queue;
-use crate::record::monotonic_at;
+use crate::record::{Timing, monotonic_at};
 
 /// Pause after the log refused a queue's own write.
 const WRITE_RETRY: Duration = Duration::from_millis(250);
@@ -30,6 +30,8 @@ pub(crate) struct Circumstances {
     pub(crate) metadata_index: MetadataIndex,
     /// True if every broker's reads observe the scan's epoch (W13).
     pub(crate) may_scan_ahead: bool,
+    /// True if every broker keeps a partition's timing (W20).
+    pub(crate) stores_timing: bool,
 }
 
 impl Queue {
@@ -160,6 +162,7 @@ impl Queue {
         let is_wanted = || {
             at.ahead.wants_records(partition, settings)
                 || partition.has_new_leader()
+                || partition.stale_from().is_some()
                 || partition.must_change_filter(settings, at.metadata_index)
         };
         let is_too_slow =
@@ -246,6 +249,10 @@ impl Partition {
         let (settings, index) = (settings?, self.list.index());
         if self.is_closed && self.list.entries().len() > index.dead.len() {
             return Some(Task::Clear(id));
+        }
+        let is_outdated = |own: Timing| own.is_outdated(settings, at.metadata_index);
+        if self.bounds.is_some() && self.timing().map_or(at.stores_timing, is_outdated) {
+            return Some(Task::Retime(id));
         }
         if self.expired(at.now.wall_ms).next().is_some() || !index.spent.is_empty() {
             return Some(Task::Expire(id));

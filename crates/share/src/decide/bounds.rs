@@ -56,6 +56,7 @@ impl<'a> Builder<'a> {
             end: start,
             leader_epoch: None,
             known_at: old.map_or(self.context.at.metadata_index, |old| old.known_at),
+            timing: old.and_then(|old| old.timing),
         };
         self.set_bounds(id, bounds);
         self.note_partition(id, PartitionNote::Scan(Job::default()));

@@ -49,7 +49,10 @@ impl Builder<'_> {
             index.counts.dead > 0 && (index.counts.available == 0 || kept_length(settings).is_some());
         let is_dying = partition.expired(at.now.wall_ms).next().is_some() || !index.spent.is_empty();
         let scans_on = may_make_room || at.ahead.wants_records(partition, settings);
-        (is_scanned || !scans_on) && !is_dying && !partition.has_void_entries()
+        (is_scanned || !scans_on)
+            && !is_dying
+            && partition.stale_from().is_none()
+            && !partition.has_void_entries()
     }
 
     /// Drops some of the records that are not dead.

@@ -6,6 +6,7 @@
 //! - `acknowledge`: workers' verdicts, and the end of their sessions
 //! - `revoke`: ends the locks of deleted users, or of one worker
 //! - `take_over`: scans and their results
+//! - `retime`: applies a changed delay or time to live to the list
 //! - `bounds`: purges, trims and new starts, and the cleaning after them
 //! - `audit`: records that the log no longer has
 //! - `dead`: records that get no further delivery
@@ -25,6 +26,7 @@ mod divide;
 mod ending;
 mod grant;
 mod measure;
+mod retime;
 mod revoke;
 mod take_over;
 
@@ -69,6 +71,7 @@ pub(crate) fn decide(context: &Context<'_>, command: &Command) -> Decision {
             Task::Drop(partition) => builder.drop_partition(partition),
             Task::Clean(partition) => builder.clean(partition),
             Task::Clear(partition) => builder.clear(partition),
+            Task::Retime(partition) => builder.change_timing(partition),
             Task::Expire(partition) => builder.expire(partition),
             Task::MakeRoom(partition) => builder.make_room(partition),
             Task::DropDead(partition) => builder.drop_dead(partition),

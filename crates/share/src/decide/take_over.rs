@@ -12,7 +12,7 @@ use super::decision::{Builder, PartitionNote};
 use crate::command::Effect;
 use crate::limits::CREDIT_TERM;
 use crate::partition::{Job, Source};
-use crate::record::{Bounds, Change, State, Visibility};
+use crate::record::{Bounds, Change, State, Timing, Visibility};
 use crate::scan::{Scan, ScanResult, ScanStart};
 
 /// Pause after a failed scan. A new leader ends it.
@@ -67,7 +67,10 @@ impl Builder<'_> {
         let runs = at.ahead.step(partition, settings);
         // A list that has enough only asks a new leader for its log.
         let has_enough = !at.ahead.wants_records(partition, settings);
-        let scan = Scan {
+        let timing = partition
+            .timing()
+            .unwrap_or(Timing::of(settings, at.metadata_index));
+        let mut scan = Scan {
             partition: id,
             leader,
             leader_epoch,
@@ -79,8 +82,8 @@ impl Builder<'_> {
                 wanted.min(room as u64).max(1) as u32
             },
             max_runs: runs.max(1) as u32,
-            delay: settings.delay,
-            time_to_live: settings.time_to_live,
+            delay: timing.delay,
+            time_to_live: timing.time_to_live,
             filter: Arc::clone(filter),
             until,
             ranking: settings.ranking.clone(),
@@ -90,6 +93,13 @@ impl Builder<'_> {
                 && filter.is_empty()
                 && matches!(start, ScanStart::Offset(..)),
         };
+        if timing.stale_from.is_some() {
+            let Some(again) = self.rescan(id, &scan) else {
+                return;
+            };
+            scan = again;
+        }
+        self.note_partition(id, PartitionNote::ScanIsLazy(scan.is_lazy));
         let (place, job) = (self.place(id), self.context.next_job);
         self.effect(Effect::Scan { place, job, scan });
         // The scan of an idle partition never returns, so an old error must not outlast its start.
@@ -98,7 +108,6 @@ impl Builder<'_> {
             ..Job::default()
         };
         self.note_partition(id, PartitionNote::Scan(running));
-        self.note_partition(id, PartitionNote::ScanIsLazy(is_lazy));
     }
 
     /// Stores that the queue's filter applies from `from` on. `end` is the queue's end.
@@ -172,6 +181,7 @@ impl Builder<'_> {
             return;
         };
         match partition.bounds {
+            Some(_) if partition.stale_from().is_some() => return self.retime(id, found),
             Some(bounds) if partition.must_change_filter(settings, at.metadata_index) => {
                 return self.set_filter(id, bounds.end, found.from);
             }
@@ -190,6 +200,7 @@ impl Builder<'_> {
             end: found.from,
             leader_epoch: None,
             known_at: at.metadata_index,
+            timing: at.stores_timing.then(|| Timing::of(settings, at.metadata_index)),
         });
         // W1: the end has moved since the scan began.
         if (found.from != old.end && !is_anywhere) || partition.has_void_entries() {

@@ -163,3 +163,22 @@ fn task_goes_on_while_one_of_its_records_waits() {
     assert!(!waits(1, 3, (1, 1), false), "so too, and a newer one waits");
     assert!(!waits(2, 3, (1, 0), true), "only a newer one waits");
 }
+
+#[test]
+fn original_near_the_end_of_its_retention_stays_dead() {
+    let goes = |age_ms, holds_retention| {
+        let letter = ReturningLetter {
+            has_content: true,
+            age_ms,
+            retention_ms: Some(100),
+        };
+        letter.is_about_to_go(&QueueSettings {
+            holds_retention,
+            ..QueueSettings::default()
+        })
+    };
+    assert_eq!(
+        [goes(90, false), goes(91, false), goes(91, true)],
+        [false, true, false]
+    );
+}

@@ -12,6 +12,7 @@ mod quorum;
 mod random;
 mod ranking;
 mod rates;
+mod retiming;
 mod rig;
 mod shares;
 mod shedding;

@@ -100,6 +100,8 @@ pub(super) struct Rig {
     pub(super) is_writable: bool,
     pub(super) leader: LeaderLog,
     pub(super) headers: BTreeMap<u64, (&'static str, String)>,
+    /// A record without a timestamp here is as old as its scan.
+    pub(super) timestamps: BTreeMap<u64, i64>,
     pub(super) keys: BTreeMap<u64, String>,
     pub(super) scan: Option<(u64, Scan)>,
     pub(super) audit: Option<(u64, Vec<Offset>)>,
@@ -140,6 +142,7 @@ impl Rig {
                 eager_end: Some(Offset(0)),
             },
             headers: BTreeMap::new(),
+            timestamps: BTreeMap::new(),
             keys: BTreeMap::new(),
             scan: None,
             audit: None,
@@ -265,7 +268,10 @@ impl Rig {
                         .get(&offset)
                         .map(|(name, value)| (*name, Some(value.as_bytes())));
                     let (at, key) = (
-                        (Offset(offset), self.now.wall_ms),
+                        (
+                            Offset(offset),
+                            *self.timestamps.get(&offset).unwrap_or(&self.now.wall_ms),
+                        ),
                         self.keys.get(&offset).map(String::as_bytes),
                     );
                     if is_filtered {

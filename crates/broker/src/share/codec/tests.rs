@@ -3,7 +3,7 @@ use std::fmt::Write as _;
 use super::*;
 
 /// Key and value of each of [`records`], as feature level 4 stores them.
-const FIXTURE: &str = include_str!("level-4.txt");
+const FIXTURE: &str = concat!(include_str!("level-4.txt"), include_str!("level-6.txt"));
 
 fn records() -> Vec<Record> {
     let state = State {
@@ -37,13 +37,17 @@ fn records() -> Vec<Record> {
         };
         Change::Finished(Offset(0), Some(entry))
     };
-    let changes = [
+    let bounds = |timing| {
         Change::Bounds(Some(Bounds {
             start: Offset(3),
             end: Offset(91),
             leader_epoch: Some(LeaderEpoch(0)),
             known_at: MetadataIndex(12),
-        })),
+            timing,
+        }))
+    };
+    let changes = [
+        bounds(None),
         open(State::default()),
         open(state),
         finished(Disposition::Accepted),
@@ -66,6 +70,13 @@ fn records() -> Vec<Record> {
             known_at: MetadataIndex(12),
         })),
         Change::Filters(None),
+        bounds(Some(Timing {
+            delay: Duration::from_millis(1),
+            time_to_live: Some(Duration::from_millis(2)),
+            known_at: MetadataIndex(13),
+            stale_from: Some(Offset(0)),
+            shortens: true,
+        })),
     ];
     let place = Place {
         queue: QueueId::from_slice(&[1; 16]).unwrap(),

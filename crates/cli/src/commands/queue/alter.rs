@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use anyhow::Result;
 use clap::Args;
 use serde::Serialize;
-use tidelog_types::setting::queue::{DELAY_MS, TIME_TO_LIVE_MS};
 
 use super::options::OptionFlags;
 use crate::args::ConnectFlags;
@@ -51,21 +50,11 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
     let change = options.change(&flags.delete_config).map_err(Failure::usage)?;
     let admin = flags.connect.admin().await?;
     for_queue(&admin, name, admin.alter_queue(name, change).await).await?;
-    let mut changed = set.keys().chain(&flags.delete_config);
-    let rest = if changed.any(|name| [DELAY_MS, TIME_TO_LIVE_MS].contains(&name.as_str())) {
-        "; messages that already wait may keep their former delay and time to live"
-    } else {
-        ""
-    };
     let shown = AlterOutput {
         name,
         altered: true,
         set,
         deleted: &flags.delete_config,
     };
-    output::done(
-        flags.output.output,
-        &shown,
-        &format!("queue {name} altered{rest}"),
-    )
+    output::done(flags.output.output, &shown, &format!("queue {name} altered"))
 }
