@@ -110,6 +110,19 @@ impl QueueImage {
         }
     }
 
+    /// True if a further declaration asks for at-least-once dead letters, which this queue lacks
+    /// although no operator has chosen so. 1.0.0 did not store that argument.
+    pub fn lacks_strategy_of(&self, received: &QueueDeclaration) -> bool {
+        let declared = self
+            .declaration()
+            .and_then(QueueDeclaration::dead_letter_strategy);
+        let stored = self.configs.get(configs::DEAD_LETTER_STRATEGY);
+        received.dead_letter_strategy() == Some("at-least-once")
+            && self.settings.dead_letter_exchange.is_some()
+            && !self.settings.awaits_route
+            && stored.is_none_or(|stored| Some(stored.as_str()) == declared)
+    }
+
     /// True if `other` has the name of this queue's dead-letter topic.
     pub fn sends_dead_letters_to(&self, other: &Self) -> bool {
         let topic = self.settings.dead_letter_topic.as_ref();

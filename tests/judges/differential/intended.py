@@ -152,7 +152,8 @@ INTENDED = [
     Entry(
         "A queue also takes the arguments of the other queue type. A second "
         "declaration may differ in `x-queue-type`, `x-dead-letter-strategy` and "
-        "`x-consumer-timeout`, and changes nothing. RabbitMQ sends 406.",
+        "`x-consumer-timeout`. It changes nothing, except that it can switch on "
+        "`at-least-once`. RabbitMQ sends 406.",
         mixes_queue_types,
     ),
     Entry(

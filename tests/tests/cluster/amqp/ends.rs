@@ -35,7 +35,13 @@ async fn no_confirmed_message_vanishes() -> Result<()> {
             publishes_behind_acks(&cluster).boxed_local(),
         ),
         ("a TTL of 0", burst_that_never_waits(&cluster).boxed_local()),
-        ("a successor", successor(&cluster).boxed_local()),
+        ("a successor", successor(&cluster, "drop-head").boxed_local()),
+        (
+            "a successor at a refusing queue",
+            successor(&cluster, "reject-publish").boxed_local(),
+        ),
+        ("a late strategy", late_strategy(&cluster).boxed_local()),
+        ("a changed TTL", changed_times(&cluster).boxed_local()),
         ("message ids", message_ids(&cluster).boxed_local()),
         (
             "a subscriber's filter",
@@ -127,6 +133,41 @@ async fn late_exchange(cluster: &Cluster) -> Result<()> {
         .call_all([declare("later", Durable), bind("policy", "later", "")])
         .await?;
     assert_eq!(worker.take("later").await?.text(), "dead");
+    Ok(())
+}
+
+/// A queue that exists gets the strategy of a further declaration.
+async fn late_strategy(cluster: &Cluster) -> Result<()> {
+    let (mut worker, mut arguments) = (connect(cluster, 1).await?, letters_to("awaited"));
+    arguments.push(("x-overflow", "reject-publish".into()));
+    worker
+        .call_all([
+            declare_with("older", Durable, &arguments),
+            at_least_once("older", "awaited"),
+        ])
+        .await?;
+    ensure!(run(cluster, "queue describe older -o json")?.contains("at-least-once"));
+    reject_one(&mut worker, "older").await?;
+    worker.call(declare("awaited", Durable)).await?;
+    assert_eq!(worker.take("awaited").await?.text(), "dead");
+    Ok(())
+}
+
+async fn changed_times(cluster: &Cluster) -> Result<()> {
+    let mut worker = connect(cluster, 1).await?;
+    worker
+        .call_all([
+            declare("overdue", Durable),
+            declare_with("timed", Durable, &letters_to("overdue")),
+        ])
+        .await?;
+    run(cluster, "queue alter timed --delay 1d")?;
+    burst(&mut worker, "timed", 2).await?;
+    assert_eq!(worker.counts("timed").await?, (0, 0));
+    run(cluster, "queue alter timed --delay 0s")?;
+    assert_eq!(worker.take("timed").await?.text(), "0");
+    run(cluster, "queue alter timed --ttl 100ms")?;
+    assert_eq!(worker.take("overdue").await?.text(), "1");
     Ok(())
 }
 
@@ -297,19 +338,21 @@ async fn publishes_behind_acks(cluster: &Cluster) -> Result<()> {
 }
 
 /// The next single active consumer's room counts, although its predecessor still holds a message.
-async fn successor(cluster: &Cluster) -> Result<()> {
+/// The queue has the name of its `x-overflow`.
+async fn successor(cluster: &Cluster, overflow: &str) -> Result<()> {
     let (mut old, mut new) = (connect(cluster, 1).await?, connect(cluster, 1).await?);
     let arguments = [
         ("x-single-active-consumer", Value::Bool(true)),
         ("x-max-length", Value::Integer(2)),
+        ("x-overflow", overflow.into()),
     ];
-    old.call_all([declare_with("single", Durable, &arguments), consume("single")])
+    old.call_all([declare_with(overflow, Durable, &arguments), consume(overflow)])
         .await?;
-    new.call(consume("single")).await?;
-    old.put("", "single", "long").await?;
+    new.call(consume(overflow)).await?;
+    old.put("", overflow, "long").await?;
     old.delivery().await?;
-    old.call(cancel("single")).await?;
-    burst(&mut old, "single", 50).await?;
+    old.call(cancel(overflow)).await?;
+    burst(&mut old, overflow, 50).await?;
     for number in 0..50 {
         assert_eq!(new.delivery().await?.text(), number.to_string());
     }

@@ -7,7 +7,9 @@ use futures::future::join_all;
 use tidelog_cluster::configs::{DELETE_DELAY_MS, ERASE_ON_DELETE, MAX_MESSAGE_BYTES, RETENTION_MS};
 use tidelog_cluster::expiry::touch_interval;
 use tidelog_cluster::image::TopicImage;
+use tidelog_cluster::level::SIXTH;
 use tidelog_cluster::queue::QueueImage;
+use tidelog_cluster::queue::configs::DEAD_LETTER_STRATEGY;
 use tidelog_cluster::routing::{Edit, GENERATED_PREFIX, MemoryQueueId, QueueDeclaration, Vhost};
 use tidelog_types::limits::MAX_MAX_MESSAGE_BYTES;
 use tidelog_types::{ErrorCode, Refusal};
@@ -17,6 +19,7 @@ use super::commit::RightsCheck;
 use super::{ExchangeService, PATIENCE, RETRY, naming_queue, request};
 use crate::service::access::Operation;
 use crate::service::queues::manage::TopicNeeds;
+use crate::service::topics::ConfigChanges;
 use crate::service::{Caller, MAX_CHANGE_WAIT};
 
 /// Longest pause before a declaration is repeated. Each attempt may write a command.
@@ -130,6 +133,9 @@ impl ExchangeService {
         }
         if let Some(queue) = self.look_up(caller, vhost, name, operation)? {
             queue.check_declaration(declaration)?;
+            if queue.lacks_strategy_of(declaration) && queues.image().feature_level >= SIXTH {
+                Box::pin(self.keep_letters(caller, &queue)).await?;
+            }
             return self.status(caller, &queue, name).await;
         }
         if !is_generated {
@@ -149,6 +155,27 @@ impl ExchangeService {
             messages: 0,
             consumers: 0,
         })
+    }
+
+    /// Switches a queue to at-least-once dead letters. A caller without that right may still
+    /// declare it, as in 1.0.0.
+    async fn keep_letters(&self, caller: &Caller, queue: &QueueImage) -> Result<(), Refusal> {
+        let name = &queue.name;
+        if !caller.may_on_group(Operation::AlterConfigs, name) {
+            tracing::warn!(
+                "queue \"{name}\" sends dead letters at most once, and a client that asked for at least \
+                 once may not alter it; set {DEAD_LETTER_STRATEGY} with `tidelog queue alter`"
+            );
+            return Ok(());
+        }
+        let mut changes = ConfigChanges::default();
+        changes
+            .set
+            .insert(DEAD_LETTER_STRATEGY.to_owned(), "at-least-once".to_owned());
+        let queues = &self.shared.queues;
+        queues
+            .alter(caller, name, (changes, false), MAX_CHANGE_WAIT)
+            .await
     }
 
     fn topic_needs(&self, declaration: &QueueDeclaration) -> TopicNeeds {
