@@ -63,6 +63,16 @@ pub const MAX_TERMS_SKIPPED: u64 = 1 << 16;
 /// A leader that stepped down does not campaign for this many maximum election timeouts.
 pub const ELECTIONS_ASIDE: u32 = 10;
 
+/// Time between the campaigns of two voters that shun their leader.
+pub const TURN: Duration = Duration::from_millis(40);
+
+/// Returns a voter's wait before it campaigns against a sick leader. All voters shun that leader at
+/// the same moment, so they take turns in the order of their ids.
+pub fn wait_for_turn(voters: impl IntoIterator<Item = BrokerId>, me: BrokerId, sick: BrokerId) -> Duration {
+    let ahead = voters.into_iter().filter(|voter| *voter < me && *voter != sick);
+    TURN * ahead.count() as u32
+}
+
 /// The metadata leader and its Raft term. Every leadership has a different term.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MetadataLeader {

@@ -30,7 +30,9 @@ use parking_lot::Mutex;
 use rand::RngExt;
 use tidelog_cluster::ClusterImage;
 use tidelog_cluster::sessions::Dial;
-use tidelog_cluster::voting::{DEFER_TIMEOUT, MAX_TERMS_SKIPPED, PreVoteRound, term_after_start};
+use tidelog_cluster::voting::{
+    DEFER_TIMEOUT, MAX_TERMS_SKIPPED, PreVoteRound, TURN, term_after_start, wait_for_turn,
+};
 use tidelog_types::BrokerId;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -46,8 +48,6 @@ use crate::step_down::{self, Leadership};
 const DIAL_TIMEOUT: Duration = Duration::from_millis(200);
 /// Maximum random delay before a pre-vote round. Also the initial maximum pause between two rounds.
 const SPREAD: Duration = Duration::from_millis(140);
-/// Time between the campaigns of two voters that shun their leader.
-const TURN: Duration = Duration::from_millis(40);
 /// Maximum number of sequential disk syncs between casting a vote and receiving the first message
 /// from the elected leader.
 const SYNCS_TO_LEAD: u32 = 4;
@@ -82,12 +82,10 @@ impl Elections {
         };
         let peers = &self.pre_voter.peers;
         let voters = membership::voters(&self.pre_voter.raft, peers);
-        let ahead = voters
-            .keys()
-            .filter(|voter| **voter < peers.me() && **voter != sick);
+        let turn = wait_for_turn(voters.into_keys(), peers.me(), sick);
         let last = self.contact.at();
         let free_at = (last + openraft_lease(self.timings.heartbeat)).max(Instant::now());
-        tokio::time::sleep_until((free_at + TURN * ahead.count() as u32).into()).await;
+        tokio::time::sleep_until((free_at + turn).into()).await;
         if self.contact.shuns(sick) {
             self.campaign(KnownLeader::Leader(sick), last, "the metadata leader is sick")
                 .await;

@@ -10,6 +10,7 @@ use tidelog_cluster::inbound_monitor::{CHECK_INTERVAL, InboundMonitor};
 use tidelog_cluster::voting::{
     DIAL_BACK_TIMEOUT, ELECTIONS_ASIDE, MetadataLeader, PRE_VOTE_TIMEOUT, PreVote, PreVoteRound, VoterView,
     believed_leader, has_lost_majority, holds_lease, is_indispensable, is_leader_active, is_majority,
+    wait_for_turn,
 };
 use tidelog_history::Invariant;
 use tidelog_types::BrokerId;
@@ -22,8 +23,6 @@ use crate::message::Address;
 /// After receiving a message from the leader, a node refuses to vote for another candidate for this
 /// long.
 const LEASE: Duration = ELECTION_MAX;
-/// Time between the campaigns of two voters that shun their leader.
-const TURN: Duration = Duration::from_millis(40);
 /// Interval at which a node without a leader asks its peers for the current leader.
 const LEADER_REQUEST_INTERVAL: Duration = Duration::from_millis(500);
 /// When checking that a campaigning node is reachable, network cuts that are newer than this are
@@ -104,10 +103,9 @@ impl Raft {
         if std::mem::replace(&mut self.shunned, sick) == sick || !self.shuns_leader() {
             return None;
         }
-        let voters = self.voting_brokers().into_iter().map(Some);
-        let ahead = voters.filter(|voter| *voter < broker_of(self.node) && *voter != sick);
+        let turn = wait_for_turn(self.voting_brokers(), broker_of(self.node)?, sick?);
         let free_at = self.leader_contact.unwrap_or_default() + HEARTBEAT;
-        self.election_at = free_at.max(context.now) + TURN * ahead.count() as u32;
+        self.election_at = free_at.max(context.now) + turn;
         self.election_at.checked_sub(context.now)
     }
 
