@@ -22,6 +22,7 @@ use tidelog_types::{
 use super::BucketService;
 use super::history::{tag_of, unreachable};
 use crate::partition::{Refill, RefillError};
+use crate::service::access::Operation;
 use crate::service::{Caller, MAX_CHANGE_WAIT};
 
 const PARTITIONS_AT_ONCE: usize = 4;
@@ -82,7 +83,11 @@ impl BucketService {
         });
         let opened = self.open(request.point_ms).await?;
         let source = if request.point_ms.is_some() {
-            source_of(&topic, &opened)?
+            let source = source_of(&topic, &opened)?;
+            if let Some(old) = opened.point.topic(source) {
+                caller.authorize(Operation::Read, &old.name)?;
+            }
+            source
         } else {
             topic.id
         };

@@ -3,6 +3,7 @@
 use anyhow::Result;
 use serde::Serialize;
 use tidelog_broker_server::offline::{Gaps, SavedMetadata};
+use tidelog_cluster::level::SIXTH;
 use tidelog_cluster::recovery::{Loss, Recovery};
 use tidelog_types::{BrokerId, TopicIdPartition, plural};
 
@@ -27,6 +28,8 @@ pub(super) struct Preview {
     gaps: Vec<String>,
     /// The new cluster's feature level, if that is higher than the old one's.
     raised_feature_level: Option<u32>,
+    /// True if nothing expires until `bucket resume-retention`.
+    retention_rests: bool,
 }
 
 impl Preview {
@@ -61,6 +64,7 @@ impl Preview {
             gaps: gaps.keys().filter_map(name).collect(),
             raised_feature_level: (image.feature_level > old.image().feature_level)
                 .then_some(image.feature_level.0),
+            retention_rests: old.image().bucket.is_active() && image.feature_level >= SIXTH,
         }
     }
 
@@ -99,9 +103,14 @@ impl Preview {
                 "the feature level rises to {level}, so all brokers need this version"
             ))?;
         }
-        output::line(
-            "Everything later is undone, also deletions and revocations. Retention deletes what has expired since. \
-             Clients must restart, and the old cluster's other brokers must stay off.",
-        )
+        let retention = if self.retention_rests {
+            "rests until `tidelog bucket resume-retention`"
+        } else {
+            "deletes what has expired since"
+        };
+        output::line(&format!(
+            "Everything later is undone, also deletions and revocations. Retention {retention}. Clients \
+             must restart, and the old cluster's other brokers must stay off."
+        ))
     }
 }
