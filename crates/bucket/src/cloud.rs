@@ -220,7 +220,10 @@ impl Cloud {
 
 /// The library takes the endpoint of a virtual host as it is. Without the bucket's name there, the
 /// store would take the first folder of each path for the bucket.
-fn name_bucket_in_endpoint(config: &mut BTreeMap<String, String>, bucket: &str) -> Result<(), String> {
+pub(crate) fn name_bucket_in_endpoint(
+    config: &mut BTreeMap<String, String>,
+    bucket: &str,
+) -> Result<(), String> {
     let is_virtual = config
         .get("virtual_hosted_style_request")
         .is_some_and(|flag| flag == "true");

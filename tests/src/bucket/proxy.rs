@@ -47,6 +47,7 @@ struct Shared {
 struct State {
     fault: Option<StoreFault>,
     segments: Vec<String>,
+    requests: usize,
     is_closed: bool,
 }
 
@@ -93,6 +94,10 @@ impl Proxy {
         std::mem::take(&mut self.shared.state.lock().segments)
     }
 
+    pub fn requests(&self) -> usize {
+        self.shared.state.lock().requests
+    }
+
     fn set(&self, fault: Option<StoreFault>) {
         self.shared.state.lock().fault = fault;
         self.shared.changed.notify_all();
@@ -117,6 +122,7 @@ impl Shared {
             let head = Head::read(&mut requests)?;
             let mut body = vec![0; head.body_bytes];
             requests.read_exact(&mut body)?;
+            self.state.lock().requests += 1;
             match self.outlast(StoreFault::Hang) {
                 Some(StoreFault::Down) => return Ok(()),
                 Some(StoreFault::Cut) if rand::random_ratio(3, 4) => return self.cut(&head, &body, caller),

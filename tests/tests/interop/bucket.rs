@@ -1,9 +1,8 @@
 //! A broker whose bucket is on a real S3 server, or on Azure's emulator.
 
 use std::path::Path;
-use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ListOffsetsRequest;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -11,14 +10,16 @@ use tidelog_tests::bucket::{Azurite, Garage, Proxy, Store, StoreFault};
 use tidelog_tests::cluster::READY;
 use tidelog_tests::kafka::{self, KafkaClient};
 use tidelog_tests::program::refused;
-use tidelog_tests::steps::backup::{attempt, connect, run, send, start_recovered};
+use tidelog_tests::steps::backup::{TIMEOUT, attempt, connect, run, send, start_recovered};
 use tidelog_tests::steps::bucket::{
     create_evicting, point_time, read_back, wait_evicted, wait_finding, wait_point,
 };
 use tidelog_tests::steps::kafka::topic;
+use tidelog_tests::wait;
 
 const ORDERS: &str = "orders";
-const OUTAGE: Duration = Duration::from_secs(8);
+/// More than a running broker retries.
+const REFUSALS: usize = 8;
 
 async fn garage() -> Result<Garage> {
     Garage::start(Path::new(env!("CARGO_TARGET_TMPDIR"))).await
@@ -73,13 +74,15 @@ async fn restore_outlasts_an_outage_of_the_store() -> Result<()> {
     wait_point(&cluster)?;
     cluster.destroy()?;
     proxy.inject(StoreFault::Unavailable);
-    std::thread::scope(|scope| {
-        scope.spawn(|| {
-            std::thread::sleep(OUTAGE);
-            proxy.heal();
-        });
-        store.recover(&cluster, &["--trial"]).map(drop)
+    let before = proxy.requests();
+    let restore = tokio::task::spawn_blocking(move || store.recover(&cluster, &["--trial"]));
+    wait::until("the restore's retries", TIMEOUT, async || {
+        ensure!(proxy.requests() >= before + REFUSALS || restore.is_finished());
+        Ok(())
     })
+    .await?;
+    proxy.heal();
+    restore.await?.map(drop)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

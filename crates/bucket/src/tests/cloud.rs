@@ -8,11 +8,15 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
 
 use super::*;
+use crate::cloud::{Cloud, name_bucket_in_endpoint};
+use crate::credentials::Credentials;
+use crate::settings::Location;
 
 /// Takes a request's head. Returns the status with any headers, and the body; or `None` to hang.
 type Script = fn(&str) -> Option<(&'static str, String)>;
 
-async fn serve(request_timeout: Duration, script: Script) -> (Bucket, NamedTempFile) {
+/// Returns the server's URL.
+async fn listen(script: Script) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let endpoint = format!("http://{}", listener.local_addr().unwrap());
     tokio::spawn(async move {
@@ -35,7 +39,11 @@ async fn serve(request_timeout: Duration, script: Script) -> (Bucket, NamedTempF
             });
         }
     });
-    let file = NamedTempFile::new().unwrap();
+    endpoint
+}
+
+async fn serve(request_timeout: Duration, script: Script) -> (Bucket, NamedTempFile) {
+    let (endpoint, file) = (listen(script).await, NamedTempFile::new().unwrap());
     fs::write(
         &file,
         "AWS_ACCESS_KEY_ID=first-key\nAWS_SECRET_ACCESS_KEY=first-secret",
@@ -159,4 +167,82 @@ async fn credentials_are_replaced_without_a_restart() {
     })
     .await;
     assert_eq!(names, [POINT]);
+}
+
+#[tokio::test]
+async fn refusals_name_the_option_that_helps() {
+    let (bucket, _file) = serve(LONG, |head| {
+        let lock =
+            "<Error><Code>InvalidRequest</Code><Message>Object Lock needs a checksum</Message></Error>";
+        Some((
+            "400 X",
+            if head.starts_with("PUT") {
+                lock.into()
+            } else {
+                error("NotImplemented")
+            },
+        ))
+    })
+    .await;
+    let put = bucket.put(POINT, Vec::new()).await.unwrap_err();
+    assert!(put.text.contains("checksum_algorithm=sha256"), "{put}");
+    let deletion = bucket.delete(vec![POINT]).await.unwrap_err();
+    assert!(deletion.text.contains("disable_bulk_delete=true"), "{deletion}");
+}
+
+#[tokio::test]
+async fn refusal_of_the_credential_service_is_not_blamed_on_the_store() {
+    let (url, token) = (
+        listen(|_| Some(("403 X", String::new()))).await,
+        NamedTempFile::new().unwrap(),
+    );
+    let settings = Settings {
+        credentials: Some("instance".into()),
+        options: [
+            ("endpoint".into(), url.clone()),
+            ("allow_http".into(), "true".into()),
+        ]
+        .into(),
+        ..Settings::new("s3://logs/prod")
+    };
+    let mut credentials = Credentials::default();
+    credentials.config.extend([
+        (
+            "aws_container_authorization_token_file".into(),
+            token.path().display().to_string(),
+        ),
+        ("aws_container_credentials_full_uri".into(), url.clone()),
+        // No request may leave this machine, whichever source the library takes.
+        ("aws_metadata_endpoint".into(), url),
+    ]);
+    let Ok(Location::Cloud(location)) = settings.location() else {
+        panic!("a directory");
+    };
+    let error = Cloud::open(&settings, location, credentials)
+        .unwrap()
+        .get("a".into())
+        .await
+        .unwrap_err();
+    assert_eq!(error.kind, FailureKind::Forbidden);
+    assert!(
+        error
+            .text
+            .starts_with("the service that issues credentials failed"),
+        "{error}"
+    );
+}
+
+#[test]
+fn virtual_host_has_the_name_of_its_bucket_once() {
+    let used = |endpoint: &str| {
+        let options = [("virtual_hosted_style_request", "true"), ("endpoint", endpoint)];
+        let mut config = options
+            .map(|(name, value)| (name.to_owned(), value.to_owned()))
+            .into();
+        name_bucket_in_endpoint(&mut config, "logs").map(|()| config["endpoint"].clone())
+    };
+    for endpoint in ["https://s3.example", "https://logs.s3.example"] {
+        assert_eq!(used(endpoint).unwrap(), "https://logs.s3.example");
+    }
+    assert!(used("https://127.0.0.1:9000").unwrap_err().contains("remove it"));
 }

@@ -58,17 +58,32 @@ async fn wrong_trim_and_wrong_retention_are_undone_in_the_living_cluster() -> Re
 async fn r39_partition_without_replicas_is_refilled() -> Result<()> {
     let mut site = Site::start_with(3, Cluster::disable_sick_marks).await?;
     let (cluster, client) = (&mut site.cluster, &site.client);
-    create(cluster, client, "audit", "3").await?;
-    run(cluster, "topic alter audit --config segment.bytes=65536")?;
-    send(client, "audit", 0..20).await?;
-    wait_point(cluster)?;
+    for (topic, policy) in [("audit", "delete"), ("table", "compact"), ("hasty", "compact")] {
+        create(cluster, client, topic, "3").await?;
+        run(
+            cluster,
+            &format!("topic alter {topic} -c segment.bytes=65536 -c cleanup.policy={policy}"),
+        )?;
+        send(client, topic, 0..20).await?;
+    }
+    let whole = point_time(cluster)?;
     cluster.broker(3).kill()?;
     cluster.broker(3).empty_directory()?;
     cluster.start_all()?;
     assert_eq!(wait_finding(cluster, "tidelog bucket refill").await?, UNHEALTHY);
+    run(
+        cluster,
+        "topic alter hasty -c unclean.leader.election.enable=true",
+    )?;
+    send(client, "hasty", 50..51).await?;
     assert_eq!(run_json(cluster, "bucket refill")?["end_offsets"]["audit-0"], 20);
-    send(client, "audit", 20..25).await?;
-    read_back(client, "audit", 0..25).await?;
+    // The empty replica of the unclean election has not replaced the history's copy.
+    wait_point(cluster)?;
+    run(cluster, &format!("bucket restore hasty --at {whole} --as saved"))?;
+    for topic in ["audit", "table", "saved"] {
+        send(client, topic, 20..25).await?;
+        read_back(client, topic, 0..25).await?;
+    }
     run(cluster, "cluster health --wait 1m")?;
     wait_point(cluster).map(drop)
 }
@@ -180,4 +195,63 @@ async fn mistaken_bucket_is_noticed() -> Result<()> {
         &["cannot use the bucket"],
     )?;
     wait_finding(&site.cluster, "correct bucket.url").await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn open_transaction_is_aborted_in_a_restored_topic() -> Result<()> {
+    let site = Site::start(1).await?;
+    let (cluster, client) = (&site.cluster, &site.client);
+    create_evicting(client, "ledger").await?;
+    let mut writer = transactions::instance(client, "writer").await?;
+    let mut transaction = writer.begin().await?;
+    transaction.send(transactions::record("ledger", "open")).await?;
+    client
+        .producer()
+        .build()
+        .await?
+        .send(transactions::record("ledger", "plain"))
+        .await?;
+    let at = point_time(cluster)?;
+    transaction.commit().await?;
+    run(cluster, &format!("bucket restore ledger --at {at} --as copy"))?;
+    transactions::becomes(client, "copy", &["plain"]).await?;
+    assert_eq!(
+        transactions::read_with(client, "copy", true).await?,
+        ["open", "plain"]
+    );
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn point_that_is_behind_hides_no_whole_one() -> Result<()> {
+    let mut site = Site::start_with(3, Cluster::disable_sick_marks).await?;
+    let (cluster, client) = (&mut site.cluster, &site.client);
+    create(cluster, client, "audit", "3").await?;
+    send(client, "audit", 0..5).await?;
+    wait_point(cluster)?;
+    cluster.broker(3).kill()?;
+    wait::until("a point that is behind", TIMEOUT, async || {
+        ensure!(
+            client
+                .admin()
+                .list_restore_points()
+                .await?
+                .last()
+                .is_some_and(|one| !one.is_whole)
+        );
+        Ok(())
+    })
+    .await?;
+    cluster.destroy()?;
+    refused(
+        &site.store.try_recover(cluster, &[])?,
+        1,
+        &["earlier whole one with --at"],
+    )?;
+    let whole = format!(
+        "@{}",
+        site.store.recover(cluster, &["--dry-run"])?["earlier_whole_point_ms"]
+    );
+    site.store.recover(cluster, &["--at", &whole])?;
+    read_back(&start(cluster).await?, "audit", 0..5).await
 }

@@ -1,7 +1,11 @@
 //! Restores that go differently than planned, and a bucket that was emptied.
 
+use std::time::{Duration, SystemTime};
+
+use tidelog_tests::clocks::WrongClocks;
 use tidelog_tests::cluster::Broker;
 use tidelog_tests::secure;
+use tidelog_tests::steps::backup::count;
 
 use super::*;
 
@@ -41,6 +45,8 @@ async fn running_cluster_keeps_its_bucket_from_a_mistaken_flag() -> Result<()> {
     let site = Site::start(1).await?;
     let living = wait_point(&site.cluster)?;
     let mut other = site.store.prepare(1, &["--recover", &living])?;
+    let clocks = WrongClocks::under(&mut other)?;
+    clocks.put_forward(other.broker(1), Duration::from_mins(3))?;
     // On a busy machine, two of the usual intervals may pass without a point.
     other.broker(1).set_env("TIDELOG__BUCKET__INTERVAL_MS", "20000");
     is_refused(other.broker(1), "is still running").await?;
@@ -117,6 +123,123 @@ async fn problems_name_only_the_topics_that_the_caller_may_know() -> Result<()> 
         let text = problems(&watcher).await?;
         assert!(!text.contains("payroll") && !text.contains("merger"), "{text}");
         ensure!(text.contains("remote.log.copy.disable"), "{text}");
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn clock_that_was_behind_expires_no_evicted_record() -> Result<()> {
+    let mut site = Site::start(1).await?;
+    let cluster = &mut site.cluster;
+    run(
+        cluster,
+        "topic alter orders --config remote.log.copy.disable=true",
+    )?;
+    cluster.kill_all()?;
+    let clocks = WrongClocks::under(cluster)?;
+    clocks.set(
+        cluster.broker(1),
+        SystemTime::now() - Duration::from_hours(30 * 24),
+    )?;
+    let client = start(cluster).await?;
+    run(cluster, "topic create witness --partitions 1")?;
+    for topic in ["witness", ORDERS] {
+        send(&client, topic, 30..130).await?;
+    }
+    cluster.broker(1).stop().await?;
+    clocks.put_forward(cluster.broker(1), Duration::ZERO)?;
+    let client = start(cluster).await?;
+    wait::until(
+        "retention to take the records that look old",
+        TIMEOUT,
+        async || {
+            ensure!(count(cluster, "witness")? < 100);
+            Ok(())
+        },
+    )
+    .await?;
+    run(
+        cluster,
+        "topic alter orders --delete-config remote.log.copy.disable",
+    )?;
+    wait_evicted(cluster, ORDERS).await?;
+    wait_point(cluster)?;
+    read_back(&client, ORDERS, 0..130).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn point_after_a_claim_has_what_the_other_cluster_deleted() -> Result<()> {
+    let site = Site::start(1).await?;
+    let cluster = &site.cluster;
+    run(
+        cluster,
+        "topic create table --partitions 1 -c cleanup.policy=compact -c segment.bytes=65536",
+    )?;
+    send(&site.client, "table", 0..30).await?;
+    let id = site
+        .client
+        .admin()
+        .describe_topic("table")
+        .await?
+        .topic_id
+        .to_string();
+    let until_segments = async |wanted: bool| {
+        wait::until("the table's segments", TIMEOUT, async || {
+            let all = objects(site.bucket.path());
+            ensure!(all.iter().any(|path| path.to_string_lossy().contains(&id)) == wanted);
+            Ok(())
+        })
+        .await
+    };
+    until_segments(true).await?;
+    wait_point(cluster)?;
+    let mut other = site.store.prepare(1, &[])?;
+    site.store.recover(&other, &["--force"])?;
+    start(&mut other)
+        .await?
+        .admin()
+        .delete_topic_at_once("table")
+        .await?;
+    until_segments(false).await?;
+    other.destroy()?;
+    wait_finding(cluster, "claim the bucket").await?;
+    run(cluster, "bucket claim")?;
+    wait_point(cluster)?;
+    site.store.recover(&other, &["--trial"])?;
+    read_back(&start(&mut other).await?, "table", 0..30).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn lost_segment_hides_no_earlier_record_and_stops_no_retention() -> Result<()> {
+    let mut site = Site::start(1).await?;
+    let old = site.segments();
+    send(&site.client, ORDERS, 30..31).await?;
+    wait_evicted(&site.cluster, ORDERS).await?;
+    site.cluster.broker(1).stop().await?;
+    let newest = site.segments().into_iter().filter(|path| !old.contains(path));
+    assert_eq!(
+        newest.filter_map(|path| std::fs::remove_file(path).ok()).count(),
+        1
+    );
+    let client = start(&mut site.cluster).await?;
+    let mut reader = client
+        .consumer()
+        .topic(ORDERS, OffsetAt::Earliest)
+        .build()
+        .await?;
+    for offset in 0..30 {
+        assert_eq!(
+            tokio::time::timeout(TIMEOUT, reader.recv()).await??.offset,
+            offset
+        );
+    }
+    // The age of the lost records is unknown, so they go with the next ones.
+    send(&client, ORDERS, 31..32).await?;
+    run(&site.cluster, "topic alter orders --config retention.ms=1000")?;
+    wait::until("retention", TIMEOUT, async || {
+        let start = client.admin().describe_topic(ORDERS).await?.partitions[0].log_start;
+        ensure!(start == Some(32), "{start:?}");
         Ok(())
     })
     .await
