@@ -132,6 +132,14 @@ groups:
           summary: A queue has dead records that wait to be redriven or discarded.
           docs: docs/using/queues.md#dead-letters
 
+      - alert: TidelogClocksDisagree
+        expr: abs(tidelog_clock_skew_seconds) > 60 or tidelog_clocks_disagree == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: A broker's clock is out of step with the others. Check time synchronization.
+          docs: docs/using/topics.md#when-retention-deletes
+
       - alert: TidelogQueueLostRecords
         expr: sum by (job, reason) (increase(tidelog_queue_lost_records_total[1h])) > 0
         labels: {severity: warning}

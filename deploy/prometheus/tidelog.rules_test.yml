@@ -269,6 +269,20 @@ tests:
           - {labels: '{alertname="TidelogQueueHasDeadLetters", job="tidelog", sharegroup="payment"}', value: 1}
           - {labels: '{alertname="TidelogQueueHasDeadLetters", job="tidelog", sharegroup="mail"}', value: 1}
 
+  - name: ClocksDisagree
+    interval: 1m
+    input_series:
+      - {series: 'up{job="tidelog", instance="a"}', values: 1x60}
+      - {series: 'tidelog_clock_skew_seconds{job="tidelog", instance="a"}', values: -90+0x60}
+      - {series: 'tidelog_clock_skew_seconds{job="tidelog", instance="b"}', values: 5x60}
+      - {series: 'tidelog_clocks_disagree{job="tidelog", instance="c"}', values: 1x60}
+    promql_expr_test:
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 45m
+        exp_samples:
+          - {labels: '{alertname="TidelogClocksDisagree", job="tidelog", instance="a"}', value: 1}
+          - {labels: '{alertname="TidelogClocksDisagree", job="tidelog", instance="c"}', value: 1}
+
   - name: QueueLostRecords
     interval: 1m
     input_series:

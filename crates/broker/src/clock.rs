@@ -1,5 +1,6 @@
 //! This machine's wall clock, checked against the cluster time: see [`tidelog_cluster::clocks`].
 
+use std::fmt::Display;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -7,6 +8,11 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use parking_lot::Mutex;
 use tidelog_cluster::clocks::{ClusterClock, ClusterTime, MAX_SKEW_MS};
 use tidelog_metadata::since_boot;
+use tidelog_types::advice::Explanation;
+
+/// A new metadata leader has every living broker's clock within this time.
+const AGREEMENT_WAIT: Duration = Duration::from_secs(10);
+const ADVICE: &str = "check time synchronization (NTP) on all brokers";
 
 /// A broker's wall clock. Clones share the same state.
 #[derive(Debug, Clone, Default)]
@@ -20,6 +26,8 @@ struct ClockState {
     cluster: Mutex<ClusterClock>,
     /// True if the clock skew has already been logged as an error.
     is_off: AtomicBool,
+    /// The times since boot of the first and the last heartbeat response in a row without a time.
+    timeless: Mutex<Option<(Duration, Duration)>>,
 }
 
 impl WallClock {
@@ -63,11 +71,42 @@ impl WallClock {
         skew.unwrap_or_default()
     }
 
+    /// True if no majority of the brokers has agreed on the time for a while.
+    pub fn lacks_majority(&self) -> bool {
+        let timeless = *self.0.timeless.lock();
+        timeless.is_some_and(|(first, last)| last >= first + AGREEMENT_WAIT)
+    }
+
+    /// Returns the trouble of a broker that has never received the cluster time.
+    pub fn trouble(&self) -> Option<Explanation> {
+        let fact = "no majority of the brokers agrees on the time, so this broker coordinates no queues and \
+                    deletes nothing by age";
+        (self.lacks_majority() && self.expiry_ms().is_none()).then(|| Explanation::new(fact, ADVICE))
+    }
+
+    /// Returns a warning while the broker uses the cluster time instead of its own.
+    pub(crate) fn warning(&self, broker: impl Display) -> Option<Explanation> {
+        let skew_ms = Some(self.skew_ms()).filter(|ms| ms.unsigned_abs() > MAX_SKEW_MS.unsigned_abs())?;
+        let (seconds, side) = (
+            skew_ms.unsigned_abs() / 1000,
+            if skew_ms > 0 { "ahead of" } else { "behind" },
+        );
+        let fact = format!("the clock of broker {broker} is {seconds} s {side} the cluster's time");
+        Some(Explanation::new(fact, ADVICE))
+    }
+
+    /// Notes a heartbeat response without a time.
+    pub(crate) fn note_no_majority(&self) {
+        let now = since_boot();
+        self.0.timeless.lock().get_or_insert((now, now)).1 = now;
+    }
+
     /// Records the cluster time from a heartbeat response of the metadata leader. `sent` is when
     /// the heartbeat was sent, as time since boot.
     pub(crate) fn set_cluster_time(&self, time: ClusterTime, sent: Duration) {
         let now = since_boot();
         self.0.cluster.lock().reported(time, sent, now);
+        *self.0.timeless.lock() = None;
         let skew_ms = self.skew_ms();
         let is_off = skew_ms.unsigned_abs() > MAX_SKEW_MS.unsigned_abs();
         if is_off && !self.0.is_off.swap(true, Ordering::Relaxed) {

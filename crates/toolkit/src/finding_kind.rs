@@ -14,6 +14,7 @@ pub enum FindingKind {
     BucketNotice,
     BucketStopped,
     RestorePointLate,
+    ClocksDisagree,
     DamagedData,
     DiskFillsUp,
     DiskSick,

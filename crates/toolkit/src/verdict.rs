@@ -152,7 +152,7 @@ pub fn replacement(cluster: &ClusterDescription, figures: &Figures, broker: u32)
     Some(Explanation::new(report.fact(), advice))
 }
 
-/// Returns the brokers' warnings about single queues and users.
+/// Returns the brokers' warnings about their clocks, and about single queues and users.
 pub fn warnings(figures: &Figures) -> impl Iterator<Item = HealthFinding> {
     figures.iter().flat_map(|(id, broker)| {
         broker.warnings.iter().map(|warning| HealthFinding {
@@ -197,6 +197,11 @@ fn as_warning(id: u32, Trouble { kind, message }: &Trouble) -> HealthFinding {
         TroubleKind::QuotaReached => (
             FindingKind::QuotaReached,
             "refuses the writes of a user",
+            message.advice(),
+        ),
+        TroubleKind::NoClusterTime | TroubleKind::ClockWrong => (
+            FindingKind::ClocksDisagree,
+            "disagrees with other brokers about the time",
             message.advice(),
         ),
         TroubleKind::Unknown => (FindingKind::BrokerTrouble, "reports a problem", message.advice()),

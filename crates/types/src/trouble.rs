@@ -26,6 +26,10 @@ pub enum TroubleKind {
     RecordsLost,
     /// A user's topics have reached its quota of stored bytes. This is only a warning.
     QuotaReached,
+    /// The broker knows no time on which most brokers agree.
+    NoClusterTime,
+    /// The broker's clock is out of step with the others. This is only a warning.
+    ClockWrong,
     /// A cause that only a newer version knows.
     Unknown,
 }

@@ -1,6 +1,7 @@
 //! AMQP on real brokers. Each test runs several stories at one cluster.
 
 mod across;
+mod clocks;
 mod ends;
 mod failures;
 mod listener;

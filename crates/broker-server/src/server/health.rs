@@ -98,6 +98,7 @@ impl Health for HealthChecker {
                 self.replicas.damage().map(Explanation::from),
             ),
             (TroubleKind::MessageIdsFull, self.replicas.id_shortage()),
+            (TroubleKind::NoClusterTime, self.replicas.clock().trouble()),
         ];
         let providers = self.providers.statuses();
         checks

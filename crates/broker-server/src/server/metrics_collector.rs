@@ -98,6 +98,7 @@ impl MetricsCollector {
             disk_eviction_mark_bytes: self.replicas.eviction_mark().unwrap_or(0),
             disk_hangs: self.hanging.borrow().is_some().into(),
             clock_skew_seconds: self.replicas.clock().skew_ms() / 1000,
+            clocks_disagree: self.replicas.clock().lacks_majority().into(),
             schemas: image.schemas.schemas().len() as u64,
             schema_bytes: image.schemas.size_bytes() as u64,
             sick_broker: image.sick_broker(),

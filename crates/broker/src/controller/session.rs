@@ -112,6 +112,8 @@ impl SessionStream {
                                         let is_alone = answer.alone;
                                         let time = ClusterTime { ms, is_alone };
                                         self.sources.clock.set_cluster_time(time, self.opened + sent);
+                                    } else {
+                                        self.sources.clock.note_no_majority();
                                     }
                                     let unreached = Some(answer.unreached).filter(|why| !why.is_empty());
                                     return StreamEvent::Answered {

@@ -107,6 +107,8 @@ pub struct Snapshot {
     pub disk_hangs: u64,
     /// Offset of this machine's clock from the cluster time. Positive if the clock is ahead.
     pub clock_skew_seconds: i64,
+    /// 1 while no majority of the brokers agrees on the time, otherwise 0.
+    pub clocks_disagree: u64,
     /// Number of brokers marked as having a slow disk.
     pub slow_disk_brokers: u64,
     pub sick_broker: Option<(BrokerId, Sickness)>,
@@ -135,6 +137,7 @@ struct Gauges {
     disk_eviction_mark: Gauge,
     disk_hangs: Gauge,
     clock_skew: Gauge,
+    clocks_disagree: Gauge,
     slow_disks: Gauge,
     sick_broker: Family<[(&'static str, &'static str); 1], Gauge>,
     unreplaced: Gauge,
@@ -353,6 +356,11 @@ impl Gauges {
                 &self.clock_skew,
             ),
             (
+                "clocks_disagree",
+                "Whether no majority of the brokers agrees on the time: 1 or 0",
+                &self.clocks_disagree,
+            ),
+            (
                 "slow_disk_brokers",
                 "Brokers marked as having a slow disk",
                 &self.slow_disks,
@@ -405,6 +413,7 @@ impl Gauges {
             (&self.disk_eviction_mark, snapshot.disk_eviction_mark_bytes),
             (&self.disk_hangs, snapshot.disk_hangs),
             (&self.clock_skew, snapshot.clock_skew_seconds.cast_unsigned()),
+            (&self.clocks_disagree, snapshot.clocks_disagree),
             (&self.slow_disks, snapshot.slow_disk_brokers),
             (&self.unreplaced, snapshot.unreplaced_replicas),
             (&self.schemas, snapshot.schemas),

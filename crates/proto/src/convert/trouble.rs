@@ -14,6 +14,8 @@ impl From<Trouble> for v1::Trouble {
             TroubleKind::SignOnFails => v1::TroubleKind::SignOnFails,
             TroubleKind::RecordsLost => v1::TroubleKind::RecordsLost,
             TroubleKind::QuotaReached => v1::TroubleKind::QuotaReached,
+            TroubleKind::NoClusterTime => v1::TroubleKind::NoClusterTime,
+            TroubleKind::ClockWrong => v1::TroubleKind::ClockWrong,
             TroubleKind::Unknown => v1::TroubleKind::Unspecified,
         };
         Self {
@@ -33,6 +35,8 @@ impl From<&v1::Trouble> for Trouble {
             v1::TroubleKind::SignOnFails => TroubleKind::SignOnFails,
             v1::TroubleKind::RecordsLost => TroubleKind::RecordsLost,
             v1::TroubleKind::QuotaReached => TroubleKind::QuotaReached,
+            v1::TroubleKind::NoClusterTime => TroubleKind::NoClusterTime,
+            v1::TroubleKind::ClockWrong => TroubleKind::ClockWrong,
             v1::TroubleKind::Unspecified => TroubleKind::Unknown,
         };
         let message = Explanation::from_whole(trouble.message.clone(), &trouble.advice);
@@ -58,13 +62,15 @@ impl v1::DescribeBrokerResponse {
 mod tests {
     use super::*;
 
-    const KINDS: [TroubleKind; 7] = [
+    const KINDS: [TroubleKind; 9] = [
         TroubleKind::DiskFull,
         TroubleKind::DamagedData,
         TroubleKind::MessageIdsFull,
         TroubleKind::SignOnFails,
         TroubleKind::RecordsLost,
         TroubleKind::QuotaReached,
+        TroubleKind::NoClusterTime,
+        TroubleKind::ClockWrong,
         TroubleKind::Unknown,
     ];
 

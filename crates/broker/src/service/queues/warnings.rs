@@ -1,4 +1,4 @@
-//! This broker's warnings about single queues and users, for the cluster's health.
+//! This broker's warnings, for the cluster's health.
 
 use tidelog_cluster::routing::GENERATED_PREFIX;
 use tidelog_cluster::security::Operation;
@@ -8,7 +8,7 @@ use super::QueueService;
 use crate::service::Caller;
 
 impl QueueService {
-    /// Returns the recent losses, and the users at their quota of stored bytes.
+    /// Returns a wrong clock, the recent losses, and the users at their quota of stored bytes.
     pub fn warnings(&self, caller: &Caller) -> Result<Vec<Trouble>, Refusal> {
         caller.authorize_cluster(Operation::Describe)?;
         let lister = caller.by_cluster_right(Operation::Describe);
@@ -19,7 +19,13 @@ impl QueueService {
                     .parse::<GroupId>()
                     .is_ok_and(|name| lister.may_on_group(Operation::Describe, &name))
         };
+        let clock = self
+            .shared
+            .replicas
+            .clock()
+            .warning(self.shared.metadata.broker());
         let kinds = [
+            (TroubleKind::ClockWrong, Vec::from_iter(clock)),
             (TroubleKind::RecordsLost, self.losses().recent(may_name)),
             (TroubleKind::QuotaReached, caller.reached_quotas()),
         ];
