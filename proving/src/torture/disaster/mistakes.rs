@@ -5,9 +5,9 @@ use anyhow::{Context, Result, ensure};
 use rand::RngExt as _;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
-use tidelog_client::{Client, NewTopic};
-use tidelog_tests::retry::TIMEOUT;
-use tidelog_tests::steps::backup::{run, send};
+use tidelog_client::{Client, ConfigChange, NewTopic};
+use tidelog_tests::retry::{TIMEOUT, insist};
+use tidelog_tests::steps::backup::send;
 use tidelog_tests::steps::bucket::{create_evicting, read_back};
 use tidelog_tests::wait;
 
@@ -19,16 +19,20 @@ use crate::torture::nemesis::{Fault, Nemesis};
 const RECORDS: u64 = 200;
 
 pub(super) async fn undo(nemesis: &mut Nemesis, client: &Client, random: &mut StdRng) -> Result<()> {
-    let mistakes = [
-        ("trimmed", "topic trim trimmed --to 150"),
-        ("expired", "topic alter expired --config retention.ms=1000"),
-    ];
-    for (topic, mistake) in mistakes {
+    for topic in ["trimmed", "expired"] {
         create_evicting(client, topic).await?;
         send(client, topic, 0..RECORDS).await?;
         wait_whole_point(nemesis.cluster(), client).await?;
         let (at_ms, copy) = (now_ms(), format!("{topic}-copy"));
-        run(nemesis.cluster(), mistake)?;
+        insist("an operator's mistake", || async {
+            if topic == "trimmed" {
+                let first = client.partitions(topic).await?.remove(0);
+                return client.admin().delete_records([(first, 150)]).await.map(drop);
+            }
+            let short = ConfigChange::default().set("retention.ms", "1000");
+            client.admin().alter_topic_configs(topic, short).await.map(drop)
+        })
+        .await?;
         wait_whole_point(nemesis.cluster(), client).await?;
         nemesis
             .bucket
@@ -44,7 +48,7 @@ pub(super) async fn undo(nemesis: &mut Nemesis, client: &Client, random: &mut St
         tokio::try_join!(restore, nemesis.inject(client, Some(Fault::Kill), random))?;
         nemesis.bucket.as_mut().context("a bucket")?.heal().await;
         wait_replicated(client).await?;
-        read_back(client, &copy, 0..RECORDS).await.context(mistake)?;
+        read_back(client, &copy, 0..RECORDS).await.context(topic)?;
     }
     lose_segment(nemesis, client, random).await
 }
