@@ -19,6 +19,7 @@ use tidelog_types::{
 
 use crate::broker::BrokerImage;
 use crate::change::Change;
+use crate::copies;
 use crate::image::{ClusterImage, TopicImage};
 use crate::level::{self, FIFTH, FOURTH};
 use crate::lineage::{Generation, LogCopy, LogRemains, LogReport};
@@ -214,7 +215,9 @@ fn settle(image: &ClusterImage, generation: &Generation, topic: &TopicImage) -> 
                 ..topic.partitions[0].clone()
             },
         };
-        if let Some(longest) = generation.logs.get(&partition).and_then(|log| log.longest) {
+        if let Some(longest) = generation.logs.get(&partition).and_then(|log| log.longest)
+            && !copies::is_unfilled(topic.id, &registration)
+        {
             hand_to(&mut registration, longest, image.index.0);
             if topic.deletion.is_some() {
                 registration.isr = std::mem::take(&mut registration.elr);

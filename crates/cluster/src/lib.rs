@@ -61,6 +61,7 @@ pub mod change;
 pub mod clocks;
 pub mod command;
 pub mod configs;
+pub mod copies;
 pub mod counts;
 pub mod damage;
 pub mod decide;

@@ -15,7 +15,7 @@ use crate::cascade::Draft;
 use crate::change::Change;
 use crate::ids::RECOVERY_JUMP;
 use crate::image::{ClusterImage, MetadataIndex};
-use crate::{level, rounds, schemas};
+use crate::{copies, level, rounds, schemas};
 
 /// Jump of the leader epochs. Kafka's clients have 31 bits for them.
 pub(crate) const EPOCH_JUMP: u32 = 1_000_000;
@@ -134,7 +134,7 @@ pub fn recover(old: &ClusterImage, voters: &[BrokerId], survivors: &Survivors, i
         registration
             .elr
             .retain(|broker| is_complete(known, *broker) && has_survived(broker));
-        if registration.elr.is_empty() {
+        if registration.elr.is_empty() && !copies::is_unfilled(partition.topic_id, known) {
             losses.push((partition, make_do(&mut registration, survivors)));
         }
         if old.deleted_topic(partition.topic_id).is_some() {

@@ -254,7 +254,8 @@ impl Upkeep {
         if let Some(through) = removed_everywhere(image, input.purge_progress) {
             return Some(Command::ForgetPurged { through });
         }
-        let Some(wall_ms) = wall_ms else {
+        // A purge would erase the topic from all restore points, also from those in which it lives.
+        let Some(wall_ms) = wall_ms.filter(|_| !image.bucket.retention_rests) else {
             self.purge_at = Some(now + PURGE_CHECK_INTERVAL);
             return None;
         };

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidelog_cluster::bucket::PointName;
+use tidelog_cluster::copies;
 use tidelog_cluster::level::SIXTH;
 use tidelog_types::bucket::RestorePoint;
 use tidelog_types::{ClusterId, TopicId};
@@ -79,7 +80,8 @@ impl History {
         }
     }
 
-    fn thin(&mut self, keeping: &KeepRule, length: Duration) {
+    /// The points of `unfinished` copies stay in any case.
+    fn thin(&mut self, keeping: &KeepRule, length: Duration, unfinished: &[TopicId]) {
         self.points
             .sort_by_key(|kept| (kept.running_ms, kept.name.round, kept.name, !kept.is_pinned));
         self.points.dedup_by_key(|kept| kept.name);
@@ -106,6 +108,11 @@ impl History {
         let too_old = self.points.iter().take_while(|kept| age(kept) >= length).count();
         self.points
             .drain(..too_old.saturating_sub(usize::from(!length.is_zero())));
+        let is_copied = |kept: &KeptPoint| unfinished.iter().any(|id| copies::may_come_from(*id, kept.name));
+        self.points = all
+            .into_iter()
+            .filter(|kept| is_copied(kept) || self.points.contains(kept))
+            .collect();
     }
 }
 
@@ -148,6 +155,9 @@ pub(super) async fn advance(
     let passed_ms = base.map_or(0, |(_, base)| point.cut_ms.saturating_sub(base.cut_ms));
     history.running_ms += passed_ms.max(0).unsigned_abs().min(2 * point.interval_ms);
     let keeping = &settings.keeping;
+    // A copy may have begun during the cut.
+    let live = host.image();
+    let unfinished = live.topics().filter(|topic| copies::is_unfinished(topic));
     history.thin(
         keeping,
         if has_editions {
@@ -155,6 +165,7 @@ pub(super) async fn advance(
         } else {
             keeping.shortest
         },
+        &Vec::from_iter(unfinished.map(|topic| topic.id)),
     );
     history.erasures.retain(|_, one| {
         if one.round <= bucket.sweep.scrubbed_round {

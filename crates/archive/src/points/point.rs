@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use tidelog_cluster::bucket::{Lag, PointName};
+use tidelog_cluster::copies;
 use tidelog_cluster::image::{ClusterImage, MetadataIndex, TopicImage};
 use tidelog_types::archive::{Archive, Extent};
 use tidelog_types::{BrokerId, ClusterId, LeaderEpoch, Offset, TopicId, TopicIdPartition};
@@ -167,10 +168,15 @@ impl PackName {
 }
 
 impl Point {
-    /// Returns the rows that are behind, except those of deleted topics.
+    /// Returns the rows that are behind, except those of deleted topics and unfinished copies.
     pub fn behind(&self) -> impl Iterator<Item = (TopicIdPartition, Lag)> {
         let lags = self.rows.iter().filter_map(|(id, row)| Some((*id, row.lag?)));
-        lags.filter(|(_, lag)| *lag != Lag::TopicDeleted)
+        let is_unfilled = |id| {
+            self.image
+                .partition(id)
+                .is_some_and(|known| copies::is_unfilled(id.topic_id, known))
+        };
+        lags.filter(move |(id, lag)| *lag != Lag::TopicDeleted && !is_unfilled(*id))
     }
 
     /// Returns a topic, also if it is deleted but restorable.

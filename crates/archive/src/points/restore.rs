@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 
-use tidelog_cluster::{Change, ClusterImage};
+use tidelog_cluster::{Change, ClusterImage, copies};
 use tidelog_replica::{EpochCache, ProducerTable};
 use tidelog_types::archive::{Archive, SegmentRef};
 use tidelog_types::{Abort, BatchInfo, EpochEntry, LeaderEpoch, Offset, ProducerState, TopicIdPartition};
@@ -57,7 +57,9 @@ pub fn image(point: &Point) -> ClusterImage {
     let mut changes = Vec::new();
     for (partition, known) in point.image.kept_partitions() {
         let mut registration = known.clone();
-        registration.isr = known.origin().to_vec();
+        if !copies::is_unfilled(partition.topic_id, known) {
+            registration.isr = known.origin().to_vec();
+        }
         registration.elr.clear();
         changes.push(Change::Partition {
             partition,

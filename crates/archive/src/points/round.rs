@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures::future::join;
 use tidelog_cluster::bucket::{Lag, PointName, PointSummary, RoundStep};
+use tidelog_cluster::copies;
 use tidelog_cluster::image::ClusterImage;
 use tidelog_cluster::level::{FIFTH, SIXTH};
 use tidelog_types::{ClusterId, TopicId};
@@ -55,7 +56,10 @@ async fn run(host: &impl Host) {
 /// True if a recovered cluster would replace the restored point by one with rows behind.
 fn awaits_first_leaders(image: &ClusterImage) -> bool {
     let is_first = image.bucket.complete.is_none() && !image.bucket.notices.is_empty();
-    let mut partitions = image.topics().flat_map(|topic| &topic.partitions);
+    let mut partitions = image
+        .topics()
+        .filter(|topic| !copies::is_unfinished(topic))
+        .flat_map(|topic| &topic.partitions);
     is_first && partitions.any(|partition| partition.leader.is_none())
 }
 
