@@ -140,6 +140,15 @@ impl Bucket {
         self.store.compare(&names::path(name), parts).await
     }
 
+    /// Lets the search for the segments before a lost one go on in other clusters' folders. For a
+    /// partition and a cluster, `writers` returns those before it, each with the end of its part.
+    pub fn set_earlier_writers(
+        &self,
+        writers: impl Fn(TopicIdPartition, ClusterId) -> Vec<(ClusterId, Offset)> + Send + Sync + 'static,
+    ) {
+        self.reader.footers.set_earlier_writers(Arc::new(writers));
+    }
+
     /// Copies an object within the store, without a download.
     pub async fn copy(&self, from: ObjectName, to: ObjectName) -> Result<(), BucketError> {
         self.store.copy(&names::path(from), names::path(to)).await

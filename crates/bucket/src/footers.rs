@@ -8,8 +8,8 @@ use futures::future::{BoxFuture, Shared};
 use parking_lot::Mutex;
 use tidelog_archive::objects::{BucketError, FailureKind, Folder, ObjectName};
 use tidelog_archive::segment::{Footer, Footers};
-use tidelog_types::TopicIdPartition;
 use tidelog_types::archive::{Extent, SegmentName, SegmentRef};
+use tidelog_types::{ClusterId, Offset, TopicIdPartition};
 
 use crate::store::{Lane, Store, closed};
 use crate::transfer::Item;
@@ -21,6 +21,10 @@ const MAX_LOST: usize = 1024;
 const MAX_DAMAGED: usize = 64;
 /// Allowance for a footer's place in the maps.
 const OVERHEAD_BYTES: usize = 512;
+
+/// Returns the clusters that wrote a partition before this one, each with the end of its part.
+pub(crate) type EarlierWriters =
+    Arc<dyn Fn(TopicIdPartition, ClusterId) -> Vec<(ClusterId, Offset)> + Send + Sync>;
 
 type Key = (TopicIdPartition, SegmentRef);
 type Outcome = Result<Arc<Footer>, BucketError>;
@@ -41,6 +45,7 @@ struct State {
     downloads: BTreeMap<Key, Shared<BoxFuture<'static, Outcome>>>,
     /// The segment that was found before each lost one.
     before_lost: BTreeMap<(TopicIdPartition, SegmentName), SegmentRef>,
+    earlier_writers: Option<EarlierWriters>,
 }
 
 impl State {
@@ -86,6 +91,10 @@ impl FooterCache {
         {
             state.remove(oldest);
         }
+    }
+
+    pub(crate) fn set_earlier_writers(&self, writers: EarlierWriters) {
+        self.state.lock().earlier_writers = Some(writers);
     }
 
     /// Finds a footer by the trailer that ends its object.
@@ -169,18 +178,22 @@ impl Footers for FooterCache {
         {
             return Ok(Some(known));
         }
-        let mut earlier = Vec::new();
-        let mut visit = |item: Item| match names::parse(&item.path) {
-            Some(ObjectName::Segment(_, name))
-                if name.generation == lost.generation && name.end < lost.end =>
-            {
-                earlier.push((name, item.size_bytes));
-            }
-            _ => {}
-        };
-        let folder = names::folder(Folder::Partition(lost.cluster, partition));
-        self.store.list(&folder, &mut visit).await?;
-        earlier.sort_unstable();
+        let (mut earlier, writers) = (Vec::new(), self.state.lock().earlier_writers.clone());
+        let mut folders = writers.map_or_else(Vec::new, |of| of(partition, lost.cluster));
+        folders.push((lost.cluster, Offset::MAX));
+        for (cluster, until) in folders {
+            let mut visit = |item: Item| match names::parse(&item.path) {
+                Some(ObjectName::Segment(_, name))
+                    if name.generation == lost.generation && name.end < lost.end && name.end <= until =>
+                {
+                    earlier.push((name, item.size_bytes));
+                }
+                _ => {}
+            };
+            let folder = names::folder(Folder::Partition(cluster, partition));
+            self.store.list(&folder, &mut visit).await?;
+        }
+        earlier.sort_unstable_by_key(|(name, _)| (name.cluster == lost.cluster, name.end, *name));
         for (name, size_bytes) in earlier.into_iter().rev().take(MAX_DAMAGED) {
             let footer = match self
                 .find_footer(&names::segment(partition, name), size_bytes)

@@ -1,17 +1,18 @@
 //! The cluster that a restore point becomes. All brokers arrive at the same plan by themselves.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use tidelog_archive::objects::BucketError;
 use tidelog_archive::points::find::{self, FindError, Query, Source};
 use tidelog_archive::points::history::{self, KeptPoint, OpenPoint};
-use tidelog_archive::points::{Point, is_lost, restore, verify};
+use tidelog_archive::points::{Point, Store as _, is_lost, restore, verify};
 use tidelog_broker::points::PointBucket;
 use tidelog_bucket::Bucket;
 use tidelog_cluster::recovery::{self, Survivors};
-use tidelog_cluster::{ClusterImage, census};
+use tidelog_cluster::{ClusterImage, census, copies};
 use tidelog_types::bucket::RestorePoint;
 use tidelog_types::{BrokerId, TopicIdPartition};
 
@@ -59,6 +60,10 @@ impl Plan {
         if let Some(unknown) = chosen.iter().find(|id| old.broker(**id).is_none()) {
             return Err(RestoreError::UnknownBroker(*unknown));
         }
+        let lost = Arc::clone(&point.image);
+        store
+            .objects()
+            .set_earlier_writers(move |id, cluster| copies::earlier_writers(&lost, id, cluster));
         let mut brokers = chosen.clone();
         if brokers.is_empty() {
             let all = old.brokers.keys().copied();

@@ -7,6 +7,7 @@ use tidelog_broker::partition::ReplicaManager;
 use tidelog_broker::points::Points;
 use tidelog_broker::service::bucket::BucketService;
 use tidelog_bucket::Bucket;
+use tidelog_cluster::copies::earlier_writers;
 use tidelog_fair::Resources;
 use tidelog_metadata::Metadata;
 use tokio::runtime::Handle;
@@ -53,6 +54,8 @@ pub(super) fn start(
     (tasks, stop): (&TaskTracker, &CancellationToken),
 ) -> (Points, BucketService) {
     if let Some((bucket, own)) = bucket.clone().zip(config.bucket.as_ref()) {
+        let images = metadata.subscribe();
+        bucket.set_earlier_writers(move |id, cluster| earlier_writers(&images.borrow(), id, cluster));
         replicas.set_bucket(bucket, own.keep_free_bytes);
     }
     let own = config.bucket.as_ref();
