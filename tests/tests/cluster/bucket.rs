@@ -15,6 +15,7 @@ use tidelog_tests::steps::bucket::{
 use tidelog_tests::steps::transactions;
 use tidelog_tests::wait;
 
+mod copies;
 mod deletion;
 mod history;
 mod mishaps;

@@ -44,6 +44,12 @@ pub(super) async fn refill(
 ) -> Result<v1::RefillPartitionsResponse, Refusal> {
     let request = Refills {
         topic: request.topic,
+        positions: request
+            .partitions
+            .iter()
+            .copied()
+            .zip(request.positions)
+            .collect(),
         partitions: request.partitions,
         point_ms: request.point_ms,
         accepts_loss: request.accept_loss,
@@ -52,7 +58,7 @@ pub(super) async fn refill(
     let partitions = done.map(|one| v1::refill_partitions_response::Partition {
         partition: one.partition.0,
         end_offset: one.end.0,
-        has_open_transaction: one.has_open_transaction,
+        lacks_records: one.lacks_records,
     });
     Ok(v1::RefillPartitionsResponse {
         error: None,

@@ -7,12 +7,17 @@ use bytes::Bytes;
 use tidelog_archive::objects::BucketError;
 use tidelog_archive::points::restore::{Chunk, Sink};
 use tidelog_log::{Append, BatchToAppend};
-use tidelog_types::{ErrorCode, LeaderEpoch, Offset, ProducerState, Refusal};
+use tidelog_record::{Batch, EmptiedRange};
+use tidelog_types::{
+    BatchInfo, ErrorCode, LeaderEpoch, Marker, Offset, ProducerState, Refusal, TransactionOutcome,
+};
 
 use super::context::DiskUse;
 use super::partition::Partition;
 
 const POLL: Duration = Duration::from_millis(5);
+/// The most offsets that one batch covers. No group has read so many since the newest point.
+const MAX_GAP: u64 = i32::MAX as u64;
 
 pub(crate) struct Refill {
     partition: Arc<Partition>,
@@ -50,15 +55,47 @@ impl Refill {
         }
     }
 
-    pub(crate) fn has_open_transaction(&self) -> bool {
-        let state = self.partition.state.lock();
-        state
-            .replica()
-            .log()
-            .producers()
-            .open_transactions()
-            .next()
-            .is_some()
+    /// Aborts the open transactions, and skips the offsets below `next`. Returns the durable end.
+    ///
+    /// Otherwise a producer's next marker would decide those transactions, and a group would pass
+    /// over new records.
+    pub(crate) async fn conclude(&self, next: Offset) -> Result<Offset, Refusal> {
+        let (mut end, mut batches) = (self.settle().await?, Vec::new());
+        let now_ms = self.partition.context.hooks.clock().stamp_ms();
+        let open = Vec::from_iter(
+            self.partition
+                .state
+                .lock()
+                .replica()
+                .log()
+                .producers()
+                .open_transactions(),
+        );
+        for transaction in open {
+            let marker = Marker {
+                producer: transaction.producer,
+                number: transaction.ended.next(),
+                outcome: TransactionOutcome::Abort,
+            };
+            batches.push(Batch::marker(marker, now_ms.max(0))?.assign(end, self.epoch));
+            end = end.next();
+        }
+        if next > end {
+            batches.push(Batch::header_only(EmptiedRange {
+                base_offset: end,
+                last_offset: next.min(end + MAX_GAP) - 1,
+                leader_epoch: self.epoch,
+                max_timestamp_ms: -1,
+                producer: None,
+            })?);
+        }
+        if !batches.is_empty() {
+            let batches = batches
+                .into_iter()
+                .map(|batch| (batch.info(), batch.into_bytes()));
+            self.enqueue(batches.collect(), now_ms)?;
+        }
+        self.settle().await
     }
 
     fn durable_end(&self) -> Result<Option<Offset>, Refusal> {
@@ -80,20 +117,20 @@ impl Refill {
         Ok(())
     }
 
-    fn enqueue(&self, chunk: Chunk<Bytes>) -> Result<(), Refusal> {
+    fn enqueue(&self, batches: Vec<(BatchInfo, Bytes)>, append_ms: i64) -> Result<(), Refusal> {
         let (partition, context) = (&self.partition, &self.partition.context);
-        let size_bytes = chunk.batches.iter().map(|(_, bytes)| bytes.len()).sum();
+        let size_bytes = batches.iter().map(|(_, bytes)| bytes.len()).sum();
         if !context.hooks.disk().admits(DiskUse::Move, size_bytes) {
             let text = format!("the disk of broker {} has no room for it", context.local);
             return Err(Refusal::new(ErrorCode::DiskFull, text)
                 .with_advice("enlarge the disk, and repeat the command"));
         }
-        let infos: Vec<_> = chunk.batches.iter().map(|(info, _)| *info).collect();
+        let infos: Vec<_> = batches.iter().map(|(info, _)| *info).collect();
         let mut state = partition.state.lock();
         partition.check(&state)?;
         let accepted = state.replica_mut().refill(self.epoch, &infos, context.now())?;
         context.hooks.disk().consume(size_bytes);
-        let batches = chunk.batches.into_iter();
+        let batches = batches.into_iter();
         context.store.append(Append {
             partition: partition.local,
             batches: batches
@@ -102,7 +139,7 @@ impl Refill {
             epochs: accepted.epochs,
             producers: accepted.producers,
             aborts: accepted.aborts,
-            append_ms: chunk.append_ms,
+            append_ms,
         });
         partition.perform(&mut state, accepted.effects);
         Ok(())
@@ -120,7 +157,7 @@ impl Sink<Bytes> for Refill {
     }
 
     async fn append(&mut self, chunk: Chunk<Bytes>) -> Result<(), RefillError> {
-        self.enqueue(chunk)?;
+        self.enqueue(chunk.batches, chunk.append_ms)?;
         let context = &self.partition.context;
         if context.store.queued_bytes() > context.limits.unwritten_fetched_bytes {
             self.settle().await?;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures::future::try_join_all;
+use futures::future::{join_all, try_join_all};
 use tidelog_proto::v1;
 use tidelog_types::bucket::RestorePoint;
 
@@ -13,6 +13,7 @@ use crate::wire::bucket as wire;
 
 /// A refill downloads a compacted log whole.
 const REFILL_TIMEOUT: Duration = Duration::from_hours(24);
+const GROUPS_AT_ONCE: usize = 32;
 
 /// A topic that came back from a restore point.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -22,6 +23,8 @@ pub struct TopicCopy {
     pub point_ms: i64,
     /// The end offset of each partition that this call has filled.
     pub ends: BTreeMap<u32, u64>,
+    /// Those of them that lack records, which `accept_loss` allows.
+    pub incomplete: Vec<u32>,
 }
 
 /// The least that retention deletes in a topic once it resumes.
@@ -72,21 +75,20 @@ impl Admin {
         let create = |channel, timeout| wire::create_topic(channel, request.clone(), timeout);
         let point_ms = self.call_any_broker(self.timeout, create).await?;
         let filled = self.refill(name, Some(point_ms), accept_loss).await?;
-        for one in filled.iter().filter(|one| one.has_open_transaction) {
-            let partitions = self.client.partitions(name).await?;
-            if let Some(partition) = partitions.get(one.partition as usize) {
-                self.abort_hanging_transactions(partition).await?;
-            }
-        }
-        let ends = filled.iter().map(|one| (one.partition, one.end_offset)).collect();
-        Ok(TopicCopy { point_ms, ends })
+        let incomplete = filled.iter().filter(|one| one.lacks_records);
+        Ok(TopicCopy {
+            point_ms,
+            ends: filled.iter().map(|one| (one.partition, one.end_offset)).collect(),
+            incomplete: incomplete.map(|one| one.partition).collect(),
+        })
     }
 
     /// Fills a replica of each of a topic's partitions without a leader from the newest restore
     /// point, and lets it lead. **Later records are lost.** Returns each one's new end offset.
     ///
-    /// Without `accept_loss`, it fails if a broker that is down has all records, or if an object is
-    /// missing.
+    /// Open transactions are aborted, and new records begin after the furthest position of a group.
+    /// Without `accept_loss`, it fails if a broker that is down has all records, if an object is
+    /// missing, or if a group's offsets cannot be read.
     pub async fn refill_from_bucket(&self, topic: &str, accept_loss: bool) -> Result<BTreeMap<u32, u64>> {
         let filled = self.refill(topic, None, accept_loss).await?;
         Ok(filled.iter().map(|one| (one.partition, one.end_offset)).collect())
@@ -102,13 +104,8 @@ impl Admin {
             self.describe_cluster().await?.brokers,
             BTreeMap::<_, Vec<_>>::new(),
         );
-        for one in self
-            .describe_topic(topic)
-            .await?
-            .partitions
-            .iter()
-            .filter(|one| one.leader.is_none())
-        {
+        let description = self.describe_topic(topic).await?;
+        for one in description.partitions.iter().filter(|one| one.leader.is_none()) {
             let living = |id: &u32| {
                 brokers
                     .iter()
@@ -125,9 +122,15 @@ impl Admin {
                 .or_default()
                 .push(one.partition);
         }
+        let mut positions = BTreeMap::new();
+        if point_ms.is_none() && !orders.is_empty() && !description.internal {
+            positions = self.furthest_positions(topic, accept_loss).await?;
+        }
+        let position_of = |partition: &u32| positions.get(partition).copied().unwrap_or(0);
         let calls = orders.into_iter().map(|(address, partitions)| async move {
             let request = v1::RefillPartitionsRequest {
                 topic: topic.to_owned(),
+                positions: partitions.iter().map(position_of).collect(),
                 partitions,
                 point_ms,
                 accept_loss,
@@ -140,6 +143,25 @@ impl Admin {
             .await
         });
         Ok(try_join_all(calls).await?.concat())
+    }
+
+    /// Returns the highest committed offset in each of a topic's partitions.
+    async fn furthest_positions(&self, topic: &str, accept_loss: bool) -> Result<BTreeMap<u32, u64>> {
+        let mut positions = BTreeMap::new();
+        for some in self.list_groups().await?.groups.chunks(GROUPS_AT_ONCE) {
+            for offsets in join_all(some.iter().map(|group| self.group_offsets(&group.group_id))).await {
+                let offsets = if accept_loss {
+                    offsets.unwrap_or_default()
+                } else {
+                    offsets?
+                };
+                for one in offsets.iter().filter(|one| one.partition.topic.as_str() == topic) {
+                    let furthest = positions.entry(one.partition.partition.0).or_default();
+                    *furthest = one.offset.max(*furthest);
+                }
+            }
+        }
+        Ok(positions)
     }
 
     /// Returns what retention will delete, by topic, or `None` unless it rests after a restore.

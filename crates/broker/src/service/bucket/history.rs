@@ -6,13 +6,12 @@ use std::time::Duration;
 use tidelog_archive::objects::BucketError;
 use tidelog_archive::points::history::{self, KeptPoint, OpenPoint};
 use tidelog_archive::points::{Point, Store as _, verify};
-use tidelog_cluster::TopicImage;
-use tidelog_cluster::bucket::{BucketCommand, PointName};
+use tidelog_cluster::bucket::BucketCommand;
 use tidelog_cluster::command::CreateTopic;
 use tidelog_cluster::configs::{RETENTION_BYTES, RETENTION_MS, UNCLEAN_LEADER_ELECTION};
+use tidelog_cluster::{TopicImage, copies};
 use tidelog_types::bucket::RestorePoint;
-use tidelog_types::{ErrorCode, LeaderEpoch, Refusal, TopicId, TopicName};
-use uuid::Uuid;
+use tidelog_types::{ErrorCode, LeaderEpoch, Refusal, TopicName};
 
 use super::BucketService;
 use crate::service::Caller;
@@ -31,12 +30,6 @@ pub struct TopicFromPoint {
 
 pub(super) fn unreachable(error: BucketError) -> Refusal {
     Refusal::new(ErrorCode::StorageError, error.text)
-}
-
-/// Returns the first half of a copy's id. It ties the copy to its source, so that an interrupted
-/// restore goes on with the same records.
-pub(super) const fn tag_of(source: TopicId, point: PointName) -> u64 {
-    source.0.as_u64_pair().0 ^ point.random
 }
 
 impl BucketService {
@@ -74,16 +67,21 @@ impl BucketService {
         if !request.accepts_loss {
             self.check_whole(&opened.point, source).await?;
         }
-        let tag = tag_of(source.id, opened.name);
-        let known = self.metadata.image().topic_by_name(&name).map(|known| known.id);
-        let repeated = known.filter(|id| id.0.as_u64_pair().0 == tag);
+        let known = self.metadata.image().topic_by_name(&name).cloned();
+        let repeated = known
+            .as_ref()
+            .map(|known| known.id)
+            .filter(|id| copies::is_copy_of(*id, source.id, opened.name));
+        if let Some(other) = known.filter(|known| repeated.is_none() && copies::is_unfinished(known)) {
+            return Err(self.unfinished(&other).await?);
+        }
         let mut configs = source.configs.overrides().clone();
         configs.retain(|key, _| !key.starts_with("remote.") && key != UNCLEAN_LEADER_ELECTION);
         // Otherwise the records that were to be saved might expire at once.
         configs.extend([RETENTION_MS, RETENTION_BYTES].map(|key| (key.to_owned(), "-1".to_owned())));
         let create = CreateTopic {
             name,
-            topic_id: repeated.unwrap_or_else(|| TopicId(Uuid::from_u64_pair(tag, rand::random()))),
+            topic_id: repeated.unwrap_or_else(|| copies::new_id(source.id, opened.name, rand::random())),
             partitions: Some(source.partitions.len() as u32),
             replication_factor: source.partitions.first().map(|first| first.target().len() as u32),
             configs,
@@ -101,6 +99,24 @@ impl BucketService {
             .await?;
         let _ = tokio::time::timeout(MAX_SPREAD_WAIT, self.metadata.wait_for_index(index)).await;
         Ok(opened.point.cut_ms)
+    }
+
+    /// Returns the refusal of another restore under the name of an unfinished copy.
+    async fn unfinished(&self, copy: &TopicImage) -> Result<Refusal, Refusal> {
+        let _turn = self.reading.lock().await;
+        let (_, kept) = self.kept().await?;
+        let advice = match kept.iter().find(|kept| copies::may_come_from(copy.id, kept.name)) {
+            Some(kept) => format!(
+                "finish that restore with --at @{}, or delete the topic",
+                kept.cut_ms
+            ),
+            None => "delete it".to_owned(),
+        };
+        let text = format!(
+            "topic {} exists, as an unfinished copy of another time or topic",
+            copy.name
+        );
+        Ok(Refusal::new(ErrorCode::TopicAlreadyExists, text).with_advice(advice))
     }
 
     async fn check_whole(&self, point: &Point, topic: &TopicImage) -> Result<(), Refusal> {
@@ -164,6 +180,7 @@ fn source_in<'a>(opened: &'a OpenPoint, name: &TopicName) -> Result<&'a Arc<Topi
     let why = match image.topic_by_name(name).or_else(deleted) {
         None => "it did not exist then",
         Some(topic) if topic.is_internal => "it is internal",
+        Some(topic) if copies::is_unfinished(topic) => "it was an unfinished copy then",
         Some(topic) if !topic.configs.uses_bucket() => "it had remote.storage.enable=false",
         Some(topic) if opened.erased.contains(&topic.id) => {
             "an erasure has taken its records out of that point"

@@ -7,7 +7,7 @@ use tidelog_archive::tier;
 use tidelog_bucket::Status;
 use tidelog_cluster::bucket::state::Stop;
 use tidelog_cluster::level::FIFTH;
-use tidelog_cluster::{ClusterImage, TopicImage};
+use tidelog_cluster::{ClusterImage, TopicImage, copies};
 use tidelog_types::advice::Explanation;
 use tidelog_types::bucket::ProblemKind::{Delay, Failure, Loss, Notice};
 use tidelog_types::bucket::{BucketProblem, ProblemKind};
@@ -67,7 +67,8 @@ impl Facts<'_> {
             found.push((Notice, fact.to_owned(), "keep production's clients away from it"));
         }
         if bucket.retention_rests {
-            let fact = "retention has deleted nothing since the restore, so the logs grow";
+            let fact =
+                "retention has deleted nothing since the restore, so the logs grow and deleted topics stay";
             let advice = "run `tidelog bucket resume-retention`, which first shows what it would delete";
             found.push((Notice, fact.to_owned(), advice));
         }
@@ -76,6 +77,18 @@ impl Facts<'_> {
                 format!("this cluster began empty, in a bucket that has restore points of cluster {other}");
             let advice =
                 "if it was to replace that cluster, start its brokers on empty directories with --recover";
+            found.push((Notice, fact, advice));
+        }
+        if let Some(copy) = self
+            .image
+            .topics()
+            .find(|topic| copies::is_unfinished(topic) && self.may_know(topic))
+        {
+            let fact = format!(
+                "topic {} is offline, because its restore from the bucket has not finished",
+                copy.name
+            );
+            let advice = "if `tidelog bucket restore` was interrupted, repeat it, or delete that topic";
             found.push((Notice, fact, advice));
         }
         let saved = self

@@ -2,30 +2,32 @@
 //!
 //! The work ends with its call. What it leaves does no harm, and the next call begins again.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{BoxFuture, try_join_all};
+use futures::future::{BoxFuture, join_all, try_join_all};
 use tidelog_archive::list::Walk;
-use tidelog_archive::objects::{BucketError, ObjectName};
+use tidelog_archive::objects::ObjectName;
 use tidelog_archive::points::history::OpenPoint;
 use tidelog_archive::points::restore::{self, Sink as _};
 use tidelog_archive::points::{Point, Store as _, verify};
 use tidelog_bucket::Bucket;
 use tidelog_cluster::bucket::{BucketCommand, Lag, RefillStep};
-use tidelog_cluster::{BrokerIncarnation, ClusterImage, TopicImage};
+use tidelog_cluster::{BrokerIncarnation, ClusterImage, MetadataIndex, TopicImage, copies};
 use tidelog_types::archive::Archive;
 use tidelog_types::{
     ErrorCode, Offset, PartitionIndex, PartitionRegistration, Refusal, TopicId, TopicIdPartition,
 };
 
 use super::BucketService;
-use super::history::{tag_of, unreachable};
+use super::history::unreachable;
 use crate::partition::{Refill, RefillError};
 use crate::service::access::Operation;
 use crate::service::{Caller, MAX_CHANGE_WAIT};
 
 const PARTITIONS_AT_ONCE: usize = 4;
+const MAX_DOWNLOADS: usize = 4;
 const COPIES_AT_ONCE: usize = 32;
 /// Time for this broker to learn of a new topic.
 const METADATA_WAIT: Duration = Duration::from_secs(5);
@@ -38,13 +40,16 @@ pub struct Refills {
     /// from the newest.
     pub point_ms: Option<i64>,
     pub accepts_loss: bool,
+    /// The furthest position of a group in each partition. New records begin there at the earliest.
+    pub positions: BTreeMap<u32, u64>,
 }
 
 #[derive(Debug, Clone, Copy)]
 pub struct RefillResult {
     pub partition: PartitionIndex,
     pub end: Offset,
-    pub has_open_transaction: bool,
+    /// True if the point was behind, or an object was lost.
+    pub lacks_records: bool,
 }
 
 /// One topic's refill.
@@ -56,7 +61,7 @@ struct Job<'a> {
     source: TopicId,
     /// It has only the rows that are needed.
     point: Point,
-    accepts_loss: bool,
+    request: &'a Refills,
 }
 
 fn refused(text: impl Into<String>, advice: &str) -> Refusal {
@@ -81,32 +86,7 @@ impl BucketService {
                 .partition(*index)
                 .is_some_and(|known| known.leader.is_none())
         });
-        let opened = self.open(request.point_ms).await?;
-        let source = if request.point_ms.is_some() {
-            let source = source_of(&topic, &opened)?;
-            if let Some(old) = opened.point.topic(source) {
-                caller.authorize(Operation::Read, &old.name)?;
-            }
-            source
-        } else {
-            topic.id
-        };
-        let (mut point, image) = (Arc::unwrap_or_clone(opened.point), self.metadata.image());
-        point
-            .rows
-            .retain(|id, _| id.topic_id == source && wanted.contains(&id.partition));
-        for (id, row) in point.rows.iter_mut().filter(|_| source == topic.id) {
-            // Its leader may have uploaded more after the point.
-            row.fall_behind(Lag::NoLeader, image.archive(*id));
-        }
-        let job = Job {
-            service: self,
-            caller,
-            topic,
-            source,
-            point,
-            accepts_loss: request.accepts_loss,
-        };
+        let job = self.job(caller, topic, &request).await?;
         job.check(&wanted).await?;
         let mut done = Vec::new();
         for some in wanted.chunks(PARTITIONS_AT_ONCE) {
@@ -117,6 +97,38 @@ impl BucketService {
             done.extend(try_join_all(pending).await?);
         }
         Ok(done)
+    }
+
+    /// Reads the point as it is now.
+    async fn job<'a>(
+        &'a self,
+        caller: &'a Caller,
+        topic: Arc<TopicImage>,
+        request: &'a Refills,
+    ) -> Result<Job<'a>, Refusal> {
+        let (opened, mut source) = (self.open(request.point_ms).await?, topic.id);
+        if request.point_ms.is_some() {
+            let old = source_of(&topic, &opened)?;
+            caller.authorize(Operation::Read, &old.name)?;
+            source = old.id;
+        }
+        let (mut point, image) = (Arc::unwrap_or_clone(opened.point), self.metadata.image());
+        point
+            .rows
+            .retain(|id, _| id.topic_id == source && request.partitions.contains(&id.partition.0));
+        for (id, row) in point.rows.iter_mut().filter(|_| source == topic.id) {
+            // Its leader may have uploaded more after the point.
+            row.fall_behind(Lag::NoLeader, image.archive(*id));
+            row.lag = None;
+        }
+        Ok(Job {
+            service: self,
+            caller,
+            topic,
+            source,
+            point,
+            request,
+        })
     }
 
     async fn await_topic(&self, name: &str) -> Result<Arc<TopicImage>, Refusal> {
@@ -139,22 +151,35 @@ impl BucketService {
     }
 }
 
-fn source_of(copy: &TopicImage, opened: &OpenPoint) -> Result<TopicId, Refusal> {
-    let mut sources = opened.point.rows.keys().map(|id| id.topic_id);
-    let source = sources.find(|id| tag_of(*id, opened.name) == copy.id.0.as_u64_pair().0);
-    source.filter(|id| !opened.erased.contains(id)).ok_or_else(|| {
-        let text = format!(
-            "the restore point of topic {} has left the history, or its records were erased",
-            copy.name
-        );
-        refused(text, "delete that topic, and choose another time")
-    })
+fn source_of<'a>(copy: &TopicImage, opened: &'a OpenPoint) -> Result<&'a Arc<TopicImage>, Refusal> {
+    let mut sources = opened
+        .point
+        .image
+        .topics()
+        .chain(opened.point.image.deleted_topics());
+    let source = sources.find(|old| copies::is_copy_of(copy.id, old.id, opened.name));
+    source
+        .filter(|old| !opened.erased.contains(&old.id))
+        .ok_or_else(|| {
+            let text = format!(
+                "the restore point of topic {} has left the history, or its records were erased",
+                copy.name
+            );
+            refused(text, "delete that topic, and choose another time")
+        })
 }
 
 impl Job<'_> {
     const fn in_point(&self, partition: PartitionIndex) -> TopicIdPartition {
         TopicIdPartition {
             topic_id: self.source,
+            partition,
+        }
+    }
+
+    fn target(&self, partition: PartitionIndex) -> TopicIdPartition {
+        TopicIdPartition {
+            topic_id: self.topic.id,
             partition,
         }
     }
@@ -173,7 +198,7 @@ impl Job<'_> {
                 return Err(self.about(index, refusal));
             }
         }
-        if self.accepts_loss {
+        if self.request.accepts_loss {
             return Ok(());
         }
         let incomplete = verify::incomplete(self.service.points.store()?, &self.point).await;
@@ -187,7 +212,7 @@ impl Job<'_> {
         if self.source != self.topic.id {
             return None;
         }
-        if known.last_known_leader.is_none() {
+        if copies::is_unfilled(self.topic.id, known) {
             return Some(refused(
                 "it has never had a leader",
                 "repeat the `tidelog bucket restore` that created it",
@@ -204,7 +229,7 @@ impl Job<'_> {
             .iter()
             .chain(&known.elr)
             .next()
-            .filter(|_| !self.accepts_loss)?;
+            .filter(|_| !self.request.accepts_loss)?;
         let advice = "start that broker. If it is lost, pass --accept-loss: the records after the newest restore \
              point are then gone";
         Some(refused(format!("broker {holder} has all its records"), advice))
@@ -216,64 +241,102 @@ impl Job<'_> {
             .map_err(|RefillError(refusal)| self.about(index, refusal))
     }
 
+    async fn step(&self, partition: PartitionIndex, step: RefillStep) -> Result<MetadataIndex, Refusal> {
+        let epoch = self.topic.partitions[partition.0 as usize].leader_epoch;
+        let command = BucketCommand::Refill(self.target(partition), epoch, step);
+        self.service.propose(self.caller, command, MAX_CHANGE_WAIT).await
+    }
+
     async fn fill(&self, index: PartitionIndex) -> Result<RefillResult, RefillError> {
-        let (service, from) = (self.service, self.in_point(index));
-        let (store, replicas) = (service.points.store()?, &service.replicas);
-        let id = TopicIdPartition {
-            topic_id: self.topic.id,
-            partition: index,
-        };
-        let epoch = self.topic.partitions[index.0 as usize].leader_epoch;
-        let step = |step| {
-            service.propose(
-                self.caller,
-                BucketCommand::Refill(id, epoch, step),
-                MAX_CHANGE_WAIT,
-            )
-        };
+        let (replicas, from) = (&self.service.replicas, self.in_point(index));
         let partition = replicas
-            .partition(id)
+            .partition(self.target(index))
             .ok_or_else(|| refused("this broker has no replica of it", "retry"))?;
-        let mut log = Refill::new(partition, epoch);
+        let mut log = Refill::new(partition, self.topic.partitions[index.0 as usize].leader_epoch);
+        let mut lacks_records = self.point.behind().any(|(id, _)| id == from);
+        let had = log.settle().await?;
         // A replica that was out of sync may still have more than the point.
-        if log.settle().await? < self.point.rows.get(&from).map_or(Offset::ZERO, |row| row.end) {
-            let archive = restore::archive(&self.point, from);
-            if let Some(archive) =
-                archive.filter(|archive| archive.is_evictable && archive.live_segment().is_some())
-            {
-                if from != id {
-                    copy_segments(store.objects(), (from, id), &archive, self.accepts_loss).await?;
-                }
-                let archive = Archive {
-                    next_generation: None,
-                    ..archive
-                };
-                let applied = step(RefillStep::Archive(archive)).await?;
-                let _ = tokio::time::timeout(METADATA_WAIT, replicas.await_image(applied)).await;
-            }
-            let outcome = restore::log(store, &self.point, from, &mut log).await?;
-            if !outcome.lost.is_empty() && !self.accepts_loss {
+        if self.source != self.topic.id
+            || had < self.point.rows.get(&from).map_or(Offset::ZERO, |row| row.end)
+        {
+            lacks_records |= self.take_archive(index).await?;
+            let downloaded = self.download(index, &mut log, lacks_records).await;
+            if downloaded.is_err() && log.settle().await? != had {
                 log.reset(Offset::ZERO, Vec::new()).await?;
-                let cause = outcome
-                    .loss
-                    .map_or_else(|| "no object has some offsets".to_owned(), |loss| loss.text);
-                return Err(lacking(&cause).into());
             }
+            lacks_records = downloaded?;
         }
-        let done = RefillResult {
-            partition: index,
-            end: log.settle().await?,
-            has_open_transaction: log.has_open_transaction(),
-        };
-        let broker_epoch = replicas
+        let position = self
+            .request
+            .positions
+            .get(&index.0)
+            .filter(|_| !self.topic.is_internal);
+        let end = log
+            .conclude(position.map_or(Offset::ZERO, |next| Offset(*next)))
+            .await?;
+        let epoch = replicas
             .broker_epoch()
             .ok_or_else(|| refused("this broker is not registered", "retry"))?;
-        step(RefillStep::Lead(BrokerIncarnation {
-            broker: replicas.local(),
-            epoch: broker_epoch,
-        }))
-        .await?;
-        Ok(done)
+        let broker = replicas.local();
+        self.step(index, RefillStep::Lead(BrokerIncarnation { broker, epoch }))
+            .await?;
+        Ok(RefillResult {
+            partition: index,
+            end,
+            lacks_records,
+        })
+    }
+
+    /// Gives the partition the segments that need not be on a disk. Returns true if one is lost.
+    async fn take_archive(&self, index: PartitionIndex) -> Result<bool, RefillError> {
+        let ends @ (from, to) = (self.in_point(index), self.target(index));
+        let archive = restore::archive(&self.point, from);
+        let Some(mut archive) = archive.filter(|own| own.is_evictable && own.live_segment().is_some()) else {
+            return Ok(false);
+        };
+        let bucket = self.service.points.store()?.objects();
+        let has_loss = from != to && copy_segments(bucket, ends, &archive, self.request.accepts_loss).await?;
+        archive.next_generation = None;
+        let applied = self.step(index, RefillStep::Archive(archive)).await?;
+        let _ = tokio::time::timeout(METADATA_WAIT, self.service.replicas.await_image(applied)).await;
+        Ok(has_loss)
+    }
+
+    /// Writes the rest to the disk. Returns true if records are missing, here or already before.
+    async fn download(
+        &self,
+        index: PartitionIndex,
+        log: &mut Refill,
+        has_loss: bool,
+    ) -> Result<bool, RefillError> {
+        let (store, from, mut newer) = (self.service.points.store()?, self.in_point(index), None);
+        for _ in 0..MAX_DOWNLOADS {
+            let point = newer.as_ref().unwrap_or(&self.point);
+            let outcome = restore::log(store, point, from, log).await?;
+            if outcome.lost.is_empty() && !has_loss {
+                return Ok(false);
+            }
+            // An erasure may have taken the source, or have moved its records to other packs.
+            let now = self
+                .service
+                .job(self.caller, Arc::clone(&self.topic), self.request)
+                .await?;
+            if !outcome.lost.is_empty() && now.point.rows.get(&from) != point.rows.get(&from) {
+                newer = Some(now.point);
+            } else if self.request.accepts_loss {
+                return Ok(true);
+            } else {
+                let cause = outcome.loss.map(|loss| loss.text);
+                return Err(
+                    lacking(cause.as_deref().unwrap_or("the restore point lacks some offsets")).into(),
+                );
+            }
+        }
+        Err(refused(
+            "erasures keep moving its records within the bucket",
+            "repeat the command",
+        )
+        .into())
     }
 }
 
@@ -285,27 +348,33 @@ fn lacking(cause: &str) -> Refusal {
 }
 
 /// Gives another partition the same segments. No pointer names a topic, so they fit as they are.
+/// Returns true if one is lost.
 async fn copy_segments(
     bucket: &Bucket,
     (from, to): (TopicIdPartition, TopicIdPartition),
     archive: &Archive,
     accepts_loss: bool,
-) -> Result<(), BucketError> {
-    let (mut walk, mut copies) = (Walk::new(from, archive, archive.start), Vec::new());
-    while let Some(segment) = walk.next(bucket).await? {
-        let (old, new) = (
-            ObjectName::Segment(from, segment.name),
-            ObjectName::Segment(to, segment.name),
+) -> Result<bool, RefillError> {
+    let (mut walk, mut pending, mut has_loss) = (Walk::new(from, archive, archive.start), Vec::new(), false);
+    loop {
+        let next = walk.next(bucket).await?.map(|segment| segment.name);
+        pending.extend(
+            next.map(|name| bucket.copy(ObjectName::Segment(from, name), ObjectName::Segment(to, name))),
         );
-        copies.push(async move {
-            match bucket.copy(old, new).await {
-                Err(error) if error.kind.is_loss() && accepts_loss => Ok(()),
-                copied => copied,
+        if next.is_some() && pending.len() < COPIES_AT_ONCE {
+            continue;
+        }
+        for copied in join_all(std::mem::take(&mut pending)).await {
+            match copied {
+                Err(error) if error.kind.is_loss() && accepts_loss => has_loss = true,
+                Err(error) if error.kind.is_loss() => {
+                    return Err(lacking("a segment is missing from the bucket").into());
+                }
+                other => other?,
             }
-        });
-        if copies.len() == COPIES_AT_ONCE {
-            try_join_all(std::mem::take(&mut copies)).await?;
+        }
+        if next.is_none() {
+            return Ok(has_loss);
         }
     }
-    try_join_all(copies).await.map(drop)
 }

@@ -48,12 +48,21 @@ pub(super) async fn restore(flags: &RestoreFlags) -> Result<()> {
     let (admin, topic, name) = (flags.connect.admin().await?, &flags.topic, &flags.name);
     let copy = admin.restore_topic_from_bucket(topic, name, flags.at, flags.accept_loss);
     let copy = reporting(copy, || format!("copying {topic} within the bucket")).await?;
+    for partition in &copy.incomplete {
+        crate::report!("warning: {name}-{partition} lacks records that the bucket does not have");
+    }
+    let part = if copy.incomplete.is_empty() {
+        "the"
+    } else {
+        "a part of the"
+    };
     let sentence = format!(
-        "topic {name} has the records that {topic} had at {}. It has no retention; set one, or delete it when \
-         you are done",
+        "topic {name} has {part} records that {topic} had at {}. It has no retention; set one, or delete it \
+         when you are done",
         output::exact_moment(copy.point_ms)
     );
-    let shown = json!({"topic": name, "point_ms": copy.point_ms, "end_offsets": copy.ends});
+    let shown = json!({"topic": name, "point_ms": copy.point_ms, "end_offsets": copy.ends,
+        "incomplete_partitions": copy.incomplete});
     output::done(flags.output.output, &shown, &sentence)
 }
 
@@ -69,6 +78,8 @@ pub(super) async fn refill(flags: &RefillFlags) -> Result<()> {
                 .map(|topic| topic.name),
         );
     }
+    // The other topics need their groups' positions.
+    topics.sort_by_key(|topic| !topic.starts_with("__"));
     let (mut ends, mut failure) = (BTreeMap::new(), None);
     for topic in &topics {
         match reporting(admin.refill_from_bucket(topic, flags.accept_loss), || {
@@ -78,7 +89,7 @@ pub(super) async fn refill(flags: &RefillFlags) -> Result<()> {
         {
             Ok(filled) => {
                 for (partition, end) in filled {
-                    crate::report!("{topic}-{partition} is back, and ends at offset {end}");
+                    crate::report!("{topic}-{partition} is back, and goes on at offset {end}");
                     ends.insert(format!("{topic}-{partition}"), end);
                 }
             }

@@ -45,6 +45,15 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
     } else if format != OutputFormat::Json {
         columns.print()?;
     }
+    let deleted = admin.list_deleted_topics().await?.into_iter();
+    let deleted: Vec<_> = deleted.map(|topic| topic.name).collect();
+    if format != OutputFormat::Json && !deleted.is_empty() {
+        output::line(&format!(
+            "these deleted topics will be erased when their delay is over, also from the history; `tidelog \
+             topic restore` keeps one: {}",
+            output::some_of(&deleted)
+        ))?;
+    }
     let sentence = if flags.dry_run {
         "nothing was changed (dry run); to keep records, raise their topic's retention first"
     } else {
@@ -54,7 +63,7 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
     };
     output::done(
         format,
-        &json!({"resumed": !flags.dry_run, "expired": topics}),
+        &json!({"resumed": !flags.dry_run, "expired": topics, "deleted_topics": deleted}),
         sentence,
     )
 }
