@@ -1,10 +1,12 @@
 //! A cluster uses a folder only while the newest name there is its own (R38).
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use tidelog_cluster::bucket::{BucketCommand, PointName, Stop};
 use tidelog_types::ClusterId;
 
 use super::host::{Host, RoundError, Store, cluster_of, is_lost};
-use super::point::Notice;
+use super::point::{Notice, PackName, Point};
 use crate::objects::{BucketError, Folder, Folders as _, ListedObject, ObjectName};
 
 /// A notice is this many rounds ahead, so that it stays newer than a point that is under way.
@@ -21,6 +23,21 @@ pub(super) async fn list(store: &impl Store, folder: Folder) -> Result<Vec<Liste
         .await?;
     all.sort_unstable_by_key(|object| object.name);
     Ok(all)
+}
+
+/// Lists the folders in which a point has packs. Returns the size of each pack there, in bytes.
+pub(super) async fn list_packs(
+    store: &impl Store,
+    point: &Point,
+) -> Result<BTreeMap<PackName, u64>, BucketError> {
+    let clusters: BTreeSet<_> = point.packs.keys().map(|pack| pack.cluster).collect();
+    let mut sizes = BTreeMap::new();
+    for cluster in clusters {
+        for object in list(store, Folder::Packs(cluster)).await? {
+            sizes.extend(PackName::of(object.name).map(|pack| (pack, object.size_bytes)));
+        }
+    }
+    Ok(sizes)
 }
 
 /// Returns a cluster's points and notices, oldest first.

@@ -13,12 +13,12 @@ use tidelog_cluster::level::SIXTH;
 use tidelog_types::bucket::RestorePoint;
 use tidelog_types::{ClusterId, TopicId};
 
-use super::claim::{list, names};
+use super::claim::{list_packs, names};
 use super::host::{Host, Store, is_lost};
 use super::keeping::KeepRule;
 pub use super::keeping::{Erasure, History, KeptPoint};
 use super::point::{PackName, Point, Row, compaction_erases};
-use crate::objects::{BucketError, Folder};
+use crate::objects::BucketError;
 
 /// Number of a folder's newest points that are tried, if they are damaged.
 const MAX_TRIES: usize = 3;
@@ -274,17 +274,8 @@ pub struct OpenPoint {
 /// Reads a point that `history` keeps, or the one that has this history.
 pub async fn open(store: &impl Store, history: &History, name: PointName) -> Result<OpenPoint, BucketError> {
     let mut point = Arc::unwrap_or_clone(store.read_point(name).await?);
-    let mut editions = BTreeMap::new();
-    for cluster in point
-        .packs
-        .keys()
-        .map(|pack| pack.cluster)
-        .collect::<BTreeSet<_>>()
-    {
-        let listed = list(store, Folder::Packs(cluster)).await?;
-        let packs = listed.into_iter().filter_map(|object| PackName::of(object.name));
-        editions.extend(packs.map(|pack| (pack.original(), pack)));
-    }
+    let packs = list_packs(store, &point).await?.into_keys();
+    let editions: BTreeMap<_, _> = packs.map(|pack| (pack.original(), pack)).collect();
     let current = |pack: PackName| editions.get(&pack).copied().unwrap_or(pack);
     let mut erased = BTreeSet::new();
     for (id, row) in &mut point.rows {

@@ -2,7 +2,7 @@
 //!
 //! Live pieces are copied from pack to pack. So a partition without a leader holds up no erasure.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tidelog_cluster::bucket::Lag;
@@ -10,12 +10,12 @@ use tidelog_cluster::image::{ClusterImage, TopicImage};
 use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{ClusterId, TopicId, TopicIdPartition};
 
-use super::claim::list;
+use super::claim::list_packs;
 use super::history::Erasure;
 use super::host::{Host, Store, is_lost, is_older};
 use super::point::{PackName, Point, Row, compaction_erases};
 use super::writer::PackWriter;
-use crate::objects::{BucketError, Folder};
+use crate::objects::BucketError;
 
 /// Packs are emptied once they are this many times as large as their live pieces.
 const MAX_WASTE: u64 = 4;
@@ -136,14 +136,9 @@ impl Draft {
 
     /// Drops the pieces whose packs the bucket has lost, so that the cut packs them again.
     pub(super) async fn drop_lost(&mut self, store: &impl Store) -> Result<(), BucketError> {
-        let clusters: BTreeSet<_> = self.point.packs.keys().map(|name| name.cluster).collect();
-        let mut sizes = BTreeMap::new();
-        for cluster in clusters {
-            let listed = list(store, Folder::Packs(cluster)).await?;
-            sizes.extend(listed.iter().map(|object| (object.name, object.size_bytes)));
-        }
+        let sizes = list_packs(store, &self.point).await?;
         let Point { rows, packs, .. } = &mut self.point;
-        packs.retain(|name, pack| sizes.get(&name.object()) == Some(&pack.size_bytes));
+        packs.retain(|name, pack| sizes.get(name) == Some(&pack.size_bytes));
         for row in rows.values_mut() {
             if let Some(index) = row
                 .pieces

@@ -1,17 +1,15 @@
 //! Checks that the bucket has the objects of a point.
 
-use std::collections::BTreeSet;
-
 use futures::future::try_join_all;
 use tidelog_types::archive::{Archive, SegmentRef};
 use tidelog_types::{Offset, TopicIdPartition};
 
 use super::audit::Inventory;
-use super::claim::list;
+use super::claim::list_packs;
 use super::host::{Store, is_lost};
 use super::point::{Point, Row};
 use crate::list::Walk;
-use crate::objects::{BucketError, Folder};
+use crate::objects::BucketError;
 use crate::read::hole;
 use crate::segment::{Footers as _, Segments as _};
 
@@ -34,16 +32,7 @@ fn archives(row: &Row) -> Vec<Archive> {
 
 /// Returns the partitions that lack an object. It only lists, so it misses a damaged one.
 pub async fn incomplete(store: &impl Store, point: &Point) -> Result<Vec<TopicIdPartition>, BucketError> {
-    let mut packs = BTreeSet::new();
-    for cluster in point
-        .packs
-        .keys()
-        .map(|pack| pack.cluster)
-        .collect::<BTreeSet<_>>()
-    {
-        let listed = list(store, Folder::Packs(cluster)).await?;
-        packs.extend(listed.into_iter().map(|object| object.name));
-    }
+    let packs = list_packs(store, point).await?;
     let (rows, mut found) = (Vec::from_iter(&point.rows), Vec::new());
     for some in rows.chunks(LISTINGS_AT_ONCE) {
         let mut checks = Vec::new();
@@ -51,10 +40,7 @@ pub async fn incomplete(store: &impl Store, point: &Point) -> Result<Vec<TopicId
             checks.push(has_segments(store, **id, row));
         }
         for (has_segments, (id, row)) in try_join_all(checks).await?.into_iter().zip(some) {
-            let has_packs = row
-                .pieces
-                .iter()
-                .all(|piece| packs.contains(&piece.pack.object()));
+            let has_packs = row.pieces.iter().all(|piece| packs.contains_key(&piece.pack));
             found.extend((!has_segments || !has_packs).then_some(**id));
         }
     }
