@@ -155,6 +155,32 @@ fn full_disk_evicts_its_excess_once_a_lost_segment_is_back() {
 }
 
 #[test]
+fn r31_eviction_stops_at_lost_segment_that_cannot_be_uploaded_again() {
+    let broker = Broker::new(&[]);
+    let mut pass = start(&broker);
+    broker.append(40, Plain);
+    broker.disk.set(Some(FULL_DISK));
+    pass(10);
+    // The disk keeps only half of the segment from 8 to 12.
+    let generation = broker.archive().generation;
+    broker.drive(id(), |replica| replica.evict(generation, Offset(10)));
+    let all = broker.segments.borrow().clone();
+    broker
+        .segments
+        .borrow_mut()
+        .retain(|name, _| name.end != Offset(12));
+    broker.append(8, Plain);
+    pass(60);
+    assert_eq!(broker.offsets(), [0, 10, 48]);
+    assert_eq!(broker.status.borrow().missing, [(id(), Offset(10))]);
+
+    broker.segments.borrow_mut().extend(all);
+    pass(10);
+    assert!(broker.offsets()[1] >= 12);
+    assert_eq!(broker.status.borrow().missing, []);
+}
+
+#[test]
 fn lost_segment_of_whole_log_is_uploaded_again() {
     let broker = Broker::new(&[]);
     let mut pass = start(&broker);
