@@ -4,7 +4,8 @@
 //! replica may still remember batches that were trimmed, so batches below the log start are
 //! ignored. Timestamps are not compared, because a history does not record them.
 //!
-//! Evicted batches count, except those that a truncation's scan of the disk could not find.
+//! Evicted batches count, except those that a truncation's scan of the disk could not find. Such
+//! batches may be forgotten, but only together with all earlier ones of their producer.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -37,14 +38,12 @@ impl Check for ProducersReplayed {
         else {
             return Ok(());
         };
-        let start = known
-            .start_of(replica)
-            .max(known.scanned_from)
-            .min(replica.log_start);
+        let start = known.start_of(replica).min(replica.log_start);
+        let scanned_from = known.scanned_from.min(replica.log_start);
         let remembered = in_log(producers, start);
         let replayed = replay(known, replica, start);
         let mut ids = remembered.keys().chain(replayed.keys());
-        match ids.find(|id| remembered.get(id) != replayed.get(id)) {
+        match ids.find(|id| !agrees(remembered.get(id), replayed.get(id), scanned_from)) {
             Some(id) => Err(format!(
                 "broker {broker} remembers of producer {id} in {partition} {}, and its log has {}",
                 describe(remembered.get(id)),
@@ -53,6 +52,21 @@ impl Check for ProducersReplayed {
             None => Ok(()),
         }
     }
+}
+
+/// True if `remembered` is the end of `replayed`, and lacks only batches below `scanned_from`.
+fn agrees(
+    remembered: Option<&ProducerSummary>,
+    replayed: Option<&ProducerSummary>,
+    scanned_from: Offset,
+) -> bool {
+    let [remembered, mut replayed] = [remembered, replayed].map(|summary| {
+        summary
+            .into_iter()
+            .flat_map(|(epoch, batches)| batches.iter().rev().map(move |batch| (epoch, batch)))
+    });
+    remembered.into_iter().all(|batch| replayed.next() == Some(batch))
+        && replayed.all(|(_, (_, base_offset, _))| *base_offset < scanned_from)
 }
 
 /// Returns the replica's producer state, without batches that are no longer in the log.

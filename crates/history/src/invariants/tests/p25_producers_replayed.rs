@@ -6,7 +6,7 @@ use tidelog_types::{
 
 use super::Cases;
 use crate::event::EventKind;
-use crate::script::*;
+use crate::script::bucket::*;
 
 pub(super) fn cases() -> Cases {
     let state = |batches: &[(i32, u64)]| ProducerState {
@@ -39,8 +39,25 @@ pub(super) fn cases() -> Cases {
             .collect()
     };
     let two = || state(&[(0, 0), (1, 1)]);
+    let scanned = |batches: &[(i32, u64)]| {
+        let first = then(vec![bucket(BucketEvent::Tiered(p0()))], log(4));
+        history(then(
+            first,
+            [
+                durable(1, 4),
+                learns(1, 1, 3),
+                bucket(BucketEvent::Stored(OBJECT, vec![p0().topic_id])),
+                archived(0, 2),
+                trimmed(1, 2),
+                truncated(1, 3),
+                derived(vec![state(batches)]),
+            ],
+        ))
+    };
     Cases {
         bad: vec![
+            ("a scan skips an evicted batch", scanned(&[(0, 0), (2, 2)])),
+            ("a scan misses a local batch", scanned(&[])),
             (
                 "a batch is forgotten",
                 history(then(log(2), [derived(vec![state(&[(0, 0)])])])),
@@ -59,6 +76,7 @@ pub(super) fn cases() -> Cases {
             ),
         ],
         good: vec![
+            ("a scan begins after the evicted batches", scanned(&[(2, 2)])),
             (
                 "as a replay has it",
                 history(then(log(2), [derived(vec![two()])])),
