@@ -233,7 +233,8 @@ fn expired_by_time(log: &LogIntervals, ms: i64, moment: Moment) -> Deletion {
     deletion.tail = log.tail.is_some_and(|tail| {
         if tail.size_bytes == 0 {
             // An empty store proves no age. Its records may have been evicted to the bucket.
-            return deletion.intervals > 0 && deletion.intervals == log.intervals.len();
+            let has_age = deletion.intervals > 0 || mutant::is_on(Mutant::ExpireAcrossEviction);
+            return has_age && deletion.intervals == log.intervals.len();
         }
         is_old(since(moment.known_ms(tail.append_ms), tail.max_timestamp_ms))
     });

@@ -67,7 +67,10 @@ impl Check {
             policy,
             moment,
         } = self;
-        if starts.local != bounds.offsets.log_start && !mutant::is_on(Mutant::ExpireAcrossEviction) {
+        if starts.local != bounds.offsets.log_start {
+            if mutant::is_on(Mutant::ExpireAcrossEviction) {
+                return expire(bounds, (policy, moment));
+            }
             // The intervals lack the records that were evicted meanwhile.
             return Ok(Plan {
                 expired: None,

@@ -23,6 +23,8 @@ use crate::message::{ClientResponse, Message};
 
 /// Time after which the outcome of an uncommitted ISR change counts as unknown.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Probability, in thousandths, that an eviction follows one read of a scan.
+const EVICTIONS_PER_MILLE: u64 = 300;
 
 /// A log scan that rebuilds the producer state for a pending truncation.
 #[derive(Debug)]
@@ -333,6 +335,7 @@ impl Process {
             };
             let infos: Vec<_> = read.iter().map(|batch| batch.info).collect();
             rebuild.scan.took(&infos, partition.replica.log().local_start());
+            self.evict_by_chance(rebuild.partition, EVICTIONS_PER_MILLE, context);
             let after = context.random.micros(50, 10_000);
             return self.schedule(after, Timer::Rebuild(Box::new(rebuild)), context);
         }

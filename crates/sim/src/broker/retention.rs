@@ -17,6 +17,8 @@ use crate::context::Context;
 
 /// Delay before a log that could not be trimmed is checked again, in milliseconds.
 const RETRY_MS: i64 = 1_000;
+/// Probability, in thousandths, that an eviction follows the first step of a check.
+const EVICTIONS_PER_MILLE: u64 = 200;
 
 /// The checks that have begun, each with the intervals once they are read.
 pub(super) type Checks = Vec<(TopicIdPartition, Check, Option<LogIntervals>)>;
@@ -36,7 +38,10 @@ impl Process {
             match replica.map_or(Err(None), |replica| {
                 Check::begin(replica, self.retention_of(id), moment)
             }) {
-                Ok(check) => self.retention_checks.push((id, check, None)),
+                Ok(check) => {
+                    self.retention_checks.push((id, check, None));
+                    self.evict_by_chance(id, EVICTIONS_PER_MILLE, context);
+                }
                 Err(next) => self.retention_schedule.checked(id, next),
             }
             while context.config.bucket.is_none() && !self.retention_checks.is_empty() {

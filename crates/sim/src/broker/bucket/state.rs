@@ -62,6 +62,25 @@ impl Process {
         &self.tiering.status
     }
 
+    /// Evicts all that R31 allows, with a probability in thousandths, as a full disk would. The
+    /// tasks' own evictions seldom fall between two steps of a reader (R33).
+    pub(in crate::broker) fn evict_by_chance(
+        &mut self,
+        id: TopicIdPartition,
+        per_mille: u64,
+        context: &mut Context,
+    ) {
+        if let Some(replica) = self.replicas.get_mut(&id).map(|partition| &mut partition.replica)
+            && let Some(archive) = replica.log().archive().filter(|archive| archive.is_evictable)
+            && let Some(end) = replica.evictable_end()
+            && self.applied.image.bucket.may_write()
+            && context.random.per_mille(per_mille)
+        {
+            let effects = replica.evict(archive.generation, end);
+            self.perform(id, effects, context);
+        }
+    }
+
     pub(in crate::broker) fn note_change(&mut self, id: TopicIdPartition, change: Change) {
         let known = self.tiering.changes.entry(id).or_insert(change);
         *known = change.max(*known);
