@@ -56,7 +56,7 @@ pub enum BucketEvent {
     /// Another cluster has taken over the folder, and needs these objects. A claim leaves it none.
     Foreign(Vec<ObjectId>),
     Restored(Restore),
-    /// A topic opts out of the bucket, or asks that compaction erase its records.
+    /// A topic asks that compaction erase its records.
     Erases(TopicId),
     /// The kept point of this round lacks an object, or a piece of it. A pack has two names: that
     /// in the point, and that of its edition.

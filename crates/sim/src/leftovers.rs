@@ -47,24 +47,37 @@ impl World {
         all.map(|archive| archive.clean_end.0).sum()
     }
 
-    /// Returns those of the objects that still exist, although they should not (B5).
+    /// Returns those of the objects that still exist, although they should not (B5). A shortened
+    /// history excuses none, because it soon passes them all.
     pub(crate) fn dead_objects(&mut self, objects: &[ObjectName]) -> Vec<ObjectName> {
         let (Some(image), Some(newest)) = (self.newest_image(), self.context.store.newest) else {
             return objects.to_vec();
         };
         let needed = BTreeSet::from_iter(needed_by(&mut self.context.store, newest));
-        let kept = needed_by_history(&self.context.store);
+        let kept = if self.context.store.has_short_history {
+            BTreeSet::new()
+        } else {
+            needed_by_history(&self.context.store)
+        };
         let existing = objects
             .iter()
             .copied()
             .filter(|name| self.context.store.listing.contains_key(name));
         existing
             .filter(|name| {
-                !may_be_committed(&image, *name)
-                    && (!(needed.contains(name) || kept.contains(name))
-                        || self.has_erased_records(&image, *name))
+                let is_needed = needed.contains(name) || kept.contains(name);
+                self.has_erased_topic(*name)
+                    || (!may_be_committed(&image, *name)
+                        && (!is_needed || self.has_erased_records(&image, *name)))
             })
             .collect()
+    }
+
+    /// True if an object has records of a topic that was purged with erasure.
+    fn has_erased_topic(&self, name: ObjectName) -> bool {
+        let store = &self.context.store;
+        let mut topics = store.contents[&name].batches().filter_map(|batch| batch.topic);
+        topics.any(|id| store.erased_topics.contains(&id))
     }
 
     /// True if a segment has a record that its leader's compaction had to erase.

@@ -305,6 +305,15 @@ impl World {
                 return Err(late(format!("the bucket does not catch up: {problem}")));
             }
         }
+        self.await_sweep();
+        // A history may outlast the run, and would hide the objects that never go.
+        self.context.store.has_short_history = true;
+        self.await_sweep();
+        Ok(())
+    }
+
+    /// Waits until none of the present objects is dead, and records those that stay (B5).
+    fn await_sweep(&mut self) {
         let objects: Vec<_> = self.context.store.listing.keys().copied().collect();
         let (until, point) = (self.context.now + SETTLED_WITHIN, self.context.store.newest);
         let mut dead = objects.clone();
@@ -318,7 +327,6 @@ impl World {
         }
         self.context
             .record_of_bucket(BucketEvent::Settled(dead.into_iter().map(id_of).collect()));
-        Ok(())
     }
 
     /// Waits until the transactions of the stopped producers have timed out, and records the

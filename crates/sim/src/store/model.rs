@@ -1,6 +1,6 @@
 //! The objects of the store, and the course of a request.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -32,6 +32,10 @@ pub(crate) struct Store {
     pub(crate) newest: Option<ObjectName>,
     /// The time at which the operator claims the folder back from another cluster.
     pub(crate) claim_at: Option<Duration>,
+    /// True once the operator has shortened the history, at the end of a run.
+    pub(crate) has_short_history: bool,
+    /// The purged topics that asked for erasure.
+    pub(crate) erased_topics: BTreeSet<TopicId>,
     /// The parts of each kept point that were not yet found lacking.
     pub(super) promises: BTreeMap<PointName, Vec<Part>>,
 }

@@ -125,10 +125,8 @@ impl Observer<'_> {
             self.stats.dropped_archives += 1;
             self.events.push(BucketEvent::Dropped(id));
         }
-        let asks = |topic: &TopicImage| {
-            let configs = &topic.configs;
-            !configs.uses_bucket() || (topic.is_compacted() && configs.max_compaction_lag_ms().is_some())
-        };
+        let asks =
+            |topic: &TopicImage| topic.is_compacted() && topic.configs.max_compaction_lag_ms().is_some();
         let asking = image
             .topics()
             .filter(|topic| asks(topic) && before.topic(topic.id).is_none_or(|old| !asks(old)));
@@ -137,8 +135,10 @@ impl Observer<'_> {
         let purged = before
             .topics()
             .filter(|topic| kept_topic(image, topic.id).is_none() && topic.configs.erases_on_delete());
-        self.events
-            .extend(purged.map(|topic| BucketEvent::Purged(topic.id)));
+        for topic in purged {
+            self.store.erased_topics.insert(topic.id);
+            self.events.push(BucketEvent::Purged(topic.id));
+        }
         if before.bucket.unerased_partitions() > 0 && image.bucket.unerased_partitions() == 0 {
             self.stats.erasures += 1;
             self.events.push(BucketEvent::Erased);

@@ -28,10 +28,14 @@ use crate::message::{Message, Site};
 use crate::store::Client;
 
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Maximum length of the history at the end of a run.
+const SHORT_HISTORY: Duration = Duration::from_secs(1);
 
 pub(super) struct Host {
     pub(super) store: Client<Machine>,
     pub(super) config: BucketConfig,
+    /// The settings of the points, once the history is shortened.
+    shortened: OnceCell<points::Settings>,
     pub(super) member: Member,
     gate: Gate,
     since_ms: OnceCell<i64>,
@@ -44,11 +48,20 @@ impl Host {
         Self {
             store: Client(Machine::new(context)),
             config,
+            shortened: OnceCell::new(),
             member: Member::default(),
             gate: Gate::default(),
             since_ms: OnceCell::new(),
             cut: Cell::default(),
         }
+    }
+
+    pub(super) fn shorten_history(&self) {
+        self.shortened.get_or_init(|| {
+            let mut settings = self.config.points;
+            settings.keeping.length = settings.keeping.length.min(SHORT_HISTORY);
+            settings
+        });
     }
 
     pub(super) fn with<T>(&self, act: impl FnOnce(&mut Process, &mut Context) -> T) -> T {
@@ -285,7 +298,7 @@ impl points::Host for Host {
     }
 
     fn settings(&self) -> &points::Settings {
-        &self.config.points
+        self.shortened.get().unwrap_or(&self.config.points)
     }
 
     fn broker(&self) -> BrokerId {

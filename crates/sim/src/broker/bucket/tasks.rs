@@ -51,6 +51,9 @@ impl Tasks {
 
     /// Runs the tasks that an event has started or woken, until all of them wait.
     pub(crate) fn run(&mut self, slot: &mut Option<Box<Process>>, context: &mut Context) {
+        if context.store.has_short_history {
+            self.host.shorten_history();
+        }
         while let Some(process) = slot.as_mut().filter(|process| process.ended.is_none()) {
             self.follow_term(
                 process
