@@ -87,9 +87,9 @@ pub(crate) struct Context {
     pub(crate) network: Network,
     pub(crate) store: Store,
     pub(crate) ailments: BTreeMap<BrokerId, Ailment>,
-    /// Boxed, because the context moves for each poll of the bucket's tasks.
+    /// Boxed like `config`, because the context moves for each poll of the bucket's tasks.
     pub(crate) history: Box<Recorder>,
-    pub(crate) config: Config,
+    pub(crate) config: Box<Config>,
     next_id: u64,
     next_value: u64,
     /// For each partition, the highest leader epoch in which any producer got an acknowledgement. A
@@ -115,7 +115,7 @@ impl Context {
             store: Store::default(),
             ailments: BTreeMap::new(),
             history: Box::new(history),
-            config,
+            config: Box::new(config),
             next_id: 1,
             next_value: 1 << 40,
             acknowledged: BTreeMap::new(),

@@ -51,7 +51,7 @@ impl Machine {
     pub(super) fn new(context: &Context) -> Self {
         let unused = Context::new(
             context.random.clone(),
-            context.config.clone(),
+            (*context.config).clone(),
             Recorder::new(Options::default()),
         );
         Self {
