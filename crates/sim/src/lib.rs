@@ -27,9 +27,10 @@
 //! for them is not. The modules `broker`, `clients`, `raft` and `disk` replace it. Bugs in the real
 //! I/O code are left to its own tests, the torture tests and the crash tests.
 //!
-//! - **Decisions that no seed runs**: the repair of a damaged batch, the recovery of a cluster from
-//!   directories, a restored cluster's own life, a refill from the bucket, and the turns in which
-//!   voters stand for election. Unit tests and the cluster tests cover them.
+//! - **Decisions that no seed runs**: the repair of a damaged batch or of a lost segment, the
+//!   recovery of a cluster from directories, a restored cluster's own life, a refill or a topic's
+//!   restore from the bucket, the verification of a point, and the turns in which voters stand for
+//!   election. Unit tests and the cluster tests cover them.
 //! - **openraft** and its storage: `raft` is a small, separate Raft with the same guarantees. Every
 //!   node has the whole log. Nothing is purged, and no snapshot is sent. A starting node builds its
 //!   metadata image from its own snapshot and the entries after it. The real implementation is
