@@ -48,6 +48,8 @@ pub struct Order {
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Reply {
+    /// The length of the history in the broker's settings, in milliseconds.
+    pub history_ms: u64,
     /// True if the released hold had let a transaction pass.
     pub has_leaked: bool,
     pub rows: BTreeMap<TopicIdPartition, Result<Row, Lag>>,

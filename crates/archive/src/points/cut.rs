@@ -26,6 +26,8 @@ pub(super) struct Cut<'a, H> {
     pub(super) brokers: BTreeSet<BrokerId>,
     /// The brokers whose hold let a transaction pass.
     leaks: BTreeSet<BrokerId>,
+    /// The longest history that a broker asks for, in milliseconds.
+    history_ms: u64,
     /// The first error of a broker.
     pub(super) error: Option<String>,
 }
@@ -44,6 +46,7 @@ impl<'a, H: Host> Cut<'a, H> {
             id,
             brokers,
             leaks: BTreeSet::new(),
+            history_ms: 0,
             error: None,
         };
         cut.ask_all(&[Call::Prepare]).await;
@@ -53,6 +56,11 @@ impl<'a, H: Host> Cut<'a, H> {
     /// Brings the draft to this cut. Returns the first error of a broker.
     pub(super) async fn run(mut self, draft: &mut Draft) -> Result<Option<String>, RoundError> {
         let prepared = self.brokers.clone();
+        // One broker's wrong setting must not end the history, so only all together shorten it.
+        let length_ms = &mut draft.point.history.length_ms;
+        if self.history_ms > *length_ms || self.host.image().brokers.keys().all(|id| prepared.contains(id)) {
+            *length_ms = self.history_ms;
+        }
         draft.point.cut_ms = self.host.wall_ms();
         let notes = Stage::ALL.map(Call::Note);
         let at_once = if mutant::is_on(Mutant::CutInOneStep) {
@@ -96,6 +104,7 @@ impl<'a, H: Host> Cut<'a, H> {
             match result {
                 Ok(reply) => {
                     self.leaks.extend(reply.has_leaked.then_some(broker));
+                    self.history_ms = self.history_ms.max(reply.history_ms);
                     replies.push(reply);
                 }
                 Err(error) => {

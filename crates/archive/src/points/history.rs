@@ -116,7 +116,7 @@ impl History {
     }
 }
 
-/// Gives a new point its history. So far it has only the erasures of its own round.
+/// Gives a new point its history. So far it has only its length and its own round's erasures.
 ///
 /// Unless it `continues` the last complete point, it also adopts the newest points of `clusters`.
 /// Those may be later than `base`: after a restore of an earlier point, or a claim.
@@ -154,7 +154,11 @@ pub(super) async fn advance(
     }
     let passed_ms = base.map_or(0, |(_, base)| point.cut_ms.saturating_sub(base.cut_ms));
     history.running_ms += passed_ms.max(0).unsigned_abs().min(2 * point.interval_ms);
-    let keeping = &settings.keeping;
+    history.length_ms = if has_editions { own.length_ms } else { 0 };
+    let keeping = &match Duration::from_millis(history.length_ms) {
+        longer if longer > settings.keeping.length => KeepRule::new(settings.interval, longer),
+        _ => settings.keeping,
+    };
     // A copy may have begun during the cut.
     let live = host.image();
     let unfinished = live.topics().filter(|topic| copies::is_unfinished(topic));

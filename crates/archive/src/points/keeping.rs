@@ -37,6 +37,8 @@ impl KeepRule {
 pub struct History {
     /// The running time of the point that has this history, in milliseconds.
     pub running_ms: u64,
+    /// The time for which points stay, in milliseconds. 0 below feature level 6.
+    pub length_ms: u64,
     /// The earlier points, oldest first.
     pub points: Vec<KeptPoint>,
     pub erasures: BTreeMap<TopicId, Erasure>,

@@ -64,6 +64,7 @@ impl Member {
             Call::Pack(orders) => reply = self.pack(host, cut, orders).await?,
             Call::End => self.during(cut)?.end(host),
         }
+        reply.history_ms = host.settings().keeping.length.as_millis() as u64;
         Ok(reply)
     }
 

@@ -150,7 +150,10 @@ impl<H: Host> Round<'_, H> {
             began_at: self.image.index,
             purged_partitions: bucket.purged_partitions,
             interval_ms: host.settings().interval.as_millis() as u64,
-            history: History::default(),
+            history: History {
+                length_ms: base.history.length_ms,
+                ..History::default()
+            },
             ..Point::clone(&base)
         };
         let mut draft = Draft::new(point, self.cluster, self.number);

@@ -69,6 +69,7 @@ pub(super) fn encode_point(point: &Point) -> Vec<u8> {
         erasure_round: point.erasure_round,
         interval_ms: point.interval_ms,
         running_ms: point.history.running_ms,
+        history_ms: point.history.length_ms,
         kept: point.history.points.iter().map(kept_to).collect(),
         erasures: point.history.erasures.iter().map(erasure_to).collect(),
     }
@@ -114,6 +115,7 @@ fn point_from(point: pb::RestorePoint) -> Option<Point> {
         interval_ms: point.interval_ms,
         history: History {
             running_ms: point.running_ms,
+            length_ms: point.history_ms,
             points: point.kept.iter().map(kept_from).collect::<Option<_>>()?,
             erasures: point.erasures.iter().map(erasure_from).collect::<Option<_>>()?,
         },

@@ -161,6 +161,7 @@ fn calls_round_trip_and_survive_fuzzing() {
     }
     for row in [Ok(row), Err(Lag::NoLeader)] {
         let reply = Reply {
+            history_ms: 7,
             has_leaked: true,
             rows: [(ID, row)].into(),
             packs: point().packs,

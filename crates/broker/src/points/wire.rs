@@ -76,6 +76,7 @@ pub(super) fn reply_to(reply: &Reply) -> pb::CutReply {
     });
     pb::CutReply {
         leaked: reply.has_leaked,
+        history_ms: reply.history_ms,
         rows: Some(codec::rows_to(rows)),
         behind: behind.collect(),
         packs: reply
@@ -99,6 +100,7 @@ pub(super) fn reply_from(reply: pb::CutReply) -> Option<Reply> {
     });
     Some(Reply {
         has_leaked: reply.leaked,
+        history_ms: reply.history_ms,
         rows: rows.chain(behind).collect::<Option<_>>()?,
         packs: reply.packs.iter().map(codec::pack_from).collect::<Option<_>>()?,
     })
