@@ -51,6 +51,7 @@ pub(super) async fn refill(
             .zip(request.positions)
             .collect(),
         partitions: request.partitions,
+        is_dry_run: request.dry_run,
         point_ms: request.point_ms,
         accepts_loss: request.accept_loss,
     };
@@ -59,6 +60,7 @@ pub(super) async fn refill(
         partition: one.partition.0,
         end_offset: one.end.0,
         lacks_records: one.lacks_records,
+        last_epoch: one.last_epoch.map(|epoch| epoch.0),
     });
     Ok(v1::RefillPartitionsResponse {
         error: None,
@@ -81,6 +83,7 @@ pub(super) async fn resume_retention(
             topic,
             records: spared.records,
             size_bytes: spared.size_bytes,
+            unchecked: spared.is_unchecked,
         });
     Ok(v1::ResumeRetentionResponse {
         error: None,

@@ -55,6 +55,16 @@ impl Refill {
         }
     }
 
+    /// Returns the leader epoch of the last batch.
+    pub(crate) fn last_epoch(&self) -> Option<LeaderEpoch> {
+        let state = self.partition.state.lock();
+        let log = state.replica().log();
+        let mut epochs = log.epochs().entries().iter();
+        epochs
+            .rfind(|entry| entry.start_offset < log.log_end())
+            .map(|entry| entry.epoch)
+    }
+
     /// Aborts the open transactions, and skips the offsets below `next`. Returns the durable end.
     ///
     /// Otherwise a producer's next marker would decide those transactions, and a group would pass

@@ -174,10 +174,26 @@ impl ReplicaManager {
     }
 
     /// Returns what the logs that this broker leads would lose, if retention did not rest.
-    pub(crate) fn spared(&self) -> BTreeMap<TopicIdPartition, Reprieve> {
-        let mut all = self.context.retention.spared.lock().clone();
-        all.retain(|id, _| self.partition(*id).is_some_and(|own| own.progress().is_some()));
-        all
+    /// A partition without a leader counts as unchecked.
+    pub(crate) fn spared(&self, image: &ClusterImage) -> BTreeMap<TopicIdPartition, Reprieve> {
+        let checked = self.context.retention.spared.lock().clone();
+        let limited = image
+            .topics()
+            .filter(|topic| !topic.is_internal && policy(topic) != Policy::default());
+        let own = limited
+            .flat_map(|topic| topic.iter())
+            .filter(|(_, known)| known.leader.is_none_or(|leader| leader == self.context.local));
+        let found = own.map(|(id, known)| {
+            let is_empty = |own: Arc<Partition>| own.tiers().log_start >= own.status().log_end;
+            let unknown = || Reprieve {
+                is_unchecked: known.leader.is_none() || !self.partition(id).is_some_and(is_empty),
+                ..Reprieve::default()
+            };
+            (id, checked.get(&id).copied().unwrap_or_else(unknown))
+        });
+        found
+            .filter(|(_, spared)| *spared != Reprieve::default())
+            .collect()
     }
 
     pub(super) fn rest_retention(&self, rests: bool) {
@@ -252,12 +268,17 @@ impl Partition {
         let mut answers = holds.answers.lock();
         let hold = |until| holds.lowest_needed(&mut answers, self.id(), bounds.leader_epoch, until);
         let plan = plan_with_hold(log, bounds.offsets, policy, moment, hold);
+        let retention = &self.context.retention;
+        let rests = retention.rests.load(Ordering::Relaxed);
+        if rests && plan.expired.is_none() && bounds.offsets.log_start <= self.tiers().log_start {
+            retention.spared.lock().entry(self.id()).or_default();
+        }
         if let Some(expired) = plan.expired {
-            let retention = &self.context.retention;
-            if retention.rests.load(Ordering::Relaxed) {
+            if rests {
                 let found = Reprieve {
                     records: expired.log_start.distance_from(bounds.offsets.log_start),
                     size_bytes: expired.size_bytes,
+                    is_unchecked: false,
                 };
                 let mut all = retention.spared.lock();
                 let known = all.entry(self.id()).or_default();

@@ -28,6 +28,8 @@ pub(crate) struct Retention {
 pub struct Reprieve {
     pub records: u64,
     pub size_bytes: u64,
+    /// True if no check has looked at the oldest records yet.
+    pub is_unchecked: bool,
 }
 
 /// Bytes that retention has deleted since the broker started, by reason.

@@ -1,10 +1,12 @@
 //! Admin calls about the cluster's object store.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::future::{join_all, try_join_all};
 use tidelog_proto::v1;
+use tidelog_proto::v1::refill_partitions_response::Partition as Replica;
 use tidelog_types::bucket::RestorePoint;
 
 use super::Admin;
@@ -14,6 +16,20 @@ use crate::wire::bucket as wire;
 /// A refill downloads a compacted log whole.
 const REFILL_TIMEOUT: Duration = Duration::from_hours(24);
 const GROUPS_AT_ONCE: usize = 32;
+
+/// Partitions, by the address of the broker that fills them.
+type Orders<'a> = BTreeMap<&'a str, Vec<u32>>;
+
+/// Chooses each partition's longest replica, which may have more than the bucket.
+fn longest(mut replicas: Vec<(&str, Replica)>) -> Orders<'_> {
+    replicas.sort_by_key(|(_, one)| Reverse((one.partition, one.last_epoch, one.end_offset)));
+    replicas.dedup_by_key(|(_, one)| one.partition);
+    let mut orders = Orders::new();
+    for (address, one) in replicas {
+        orders.entry(address).or_default().push(one.partition);
+    }
+    orders
+}
 
 /// A topic that came back from a restore point.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -35,6 +51,8 @@ pub struct ExpiredRecords {
     pub records: u64,
     /// Size of those records, in bytes.
     pub size_bytes: u64,
+    /// True if a partition has no leader or was not checked yet, so that any of it may expire.
+    pub is_unchecked: bool,
 }
 
 impl Admin {
@@ -87,62 +105,76 @@ impl Admin {
     /// point, and lets it lead. **Later records are lost.** Returns each one's new end offset.
     ///
     /// Open transactions are aborted, and new records begin after the furthest position of a group.
-    /// Without `accept_loss`, it fails if a broker that is down has all records, if an object is
+    /// Without `accept_loss`, it fails if the broker of a replica is down, if an object is
     /// missing, or if a group's offsets cannot be read.
     pub async fn refill_from_bucket(&self, topic: &str, accept_loss: bool) -> Result<BTreeMap<u32, u64>> {
         let filled = self.refill(topic, None, accept_loss).await?;
         Ok(filled.iter().map(|one| (one.partition, one.end_offset)).collect())
     }
 
-    async fn refill(
-        &self,
-        topic: &str,
-        point_ms: Option<i64>,
-        accept_loss: bool,
-    ) -> Result<Vec<v1::refill_partitions_response::Partition>> {
-        let (brokers, mut orders) = (
+    async fn refill(&self, topic: &str, point_ms: Option<i64>, accept_loss: bool) -> Result<Vec<Replica>> {
+        let (brokers, description) = (
             self.describe_cluster().await?.brokers,
-            BTreeMap::<_, Vec<_>>::new(),
+            self.describe_topic(topic).await?,
         );
-        let description = self.describe_topic(topic).await?;
+        let mut orders = Orders::new();
         for one in description.partitions.iter().filter(|one| one.leader.is_none()) {
             let living = |id: &u32| {
                 brokers
                     .iter()
                     .find(|broker| broker.alive && broker.broker_id == *id)
             };
-            let broker = one.replicas.iter().find_map(living).ok_or_else(|| {
+            let mut holders = one.replicas.iter().filter_map(living).peekable();
+            holders.peek().ok_or_else(|| {
                 Error::invalid(format!(
                     "no broker of {topic}-{} is running; start one, on an empty directory if its disk is lost",
                     one.partition
                 ))
             })?;
-            orders
-                .entry(broker.address.clone())
-                .or_default()
-                .push(one.partition);
+            for broker in holders.take(point_ms.map_or(usize::MAX, |_| 1)) {
+                orders.entry(&broker.address).or_default().push(one.partition);
+            }
         }
         let mut positions = BTreeMap::new();
         if point_ms.is_none() && !orders.is_empty() && !description.internal {
             positions = self.furthest_positions(topic, accept_loss).await?;
         }
-        let position_of = |partition: &u32| positions.get(partition).copied().unwrap_or(0);
-        let calls = orders.into_iter().map(|(address, partitions)| async move {
-            let request = v1::RefillPartitionsRequest {
-                topic: topic.to_owned(),
-                positions: partitions.iter().map(position_of).collect(),
-                partitions,
-                point_ms,
-                accept_loss,
-            };
-            wire::refill(
-                self.client.inner.connections.to(&address)?,
-                request,
-                REFILL_TIMEOUT,
-            )
-            .await
-        });
-        Ok(try_join_all(calls).await?.concat())
+        let request = |partitions: Vec<u32>, dry_run| v1::RefillPartitionsRequest {
+            topic: topic.to_owned(),
+            positions: partitions
+                .iter()
+                .map(|one| positions.get(one).copied().unwrap_or(0))
+                .collect(),
+            partitions,
+            point_ms,
+            accept_loss,
+            dry_run,
+        };
+        if point_ms.is_none() {
+            orders = longest(self.order(orders, |partitions| request(partitions, true)).await?);
+        }
+        let filled = self
+            .order(orders, |partitions| request(partitions, false))
+            .await?;
+        Ok(filled.into_iter().map(|(_, replica)| replica).collect())
+    }
+
+    /// Calls all brokers at once. Returns their replicas, each with its broker's address.
+    async fn order<'a>(
+        &self,
+        orders: Orders<'a>,
+        request: impl Fn(Vec<u32>) -> v1::RefillPartitionsRequest,
+    ) -> Result<Vec<(&'a str, Replica)>> {
+        let (mut addresses, mut calls) = (Vec::new(), Vec::new());
+        for (address, partitions) in orders {
+            let channel = self.client.inner.connections.to(address)?;
+            calls.push(wire::refill(channel, request(partitions), REFILL_TIMEOUT));
+            addresses.push(address);
+        }
+        let all = try_join_all(calls).await?.into_iter().zip(addresses);
+        Ok(all
+            .flat_map(|(some, address)| some.into_iter().map(move |one| (address, one)))
+            .collect())
     }
 
     /// Returns the highest committed offset in each of a topic's partitions.
@@ -180,6 +212,7 @@ impl Admin {
             for one in response.topics {
                 let sum = topics.entry(one.topic).or_default();
                 (sum.records, sum.size_bytes) = (sum.records + one.records, sum.size_bytes + one.size_bytes);
+                sum.is_unchecked |= one.unchecked;
             }
         }
         Ok(rests.then_some(topics))

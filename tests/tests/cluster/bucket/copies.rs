@@ -150,3 +150,44 @@ async fn lost_first_segment_of_a_successor_leads_to_the_restored_ones_only() -> 
         code = wait_finding(&site.cluster, "orders-0 cannot be read at offset 30") => code.map(drop),
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn refill_takes_a_replica_that_has_more_than_the_bucket() -> Result<()> {
+    let mut site = Site::start_with(3, Cluster::disable_sick_marks).await?;
+    let (cluster, client) = (&mut site.cluster, &site.client);
+    create(cluster, client, "audit", "3,2").await?;
+    send(client, "audit", 0..5).await?;
+    wait_point(cluster)?;
+    run(
+        cluster,
+        "topic alter audit -c remote.log.copy.disable=true -c min.insync.replicas=1",
+    )?;
+    send(client, "audit", 5..10).await?;
+    cluster.broker(2).stop().await?;
+    send(client, "audit", 10..11).await?;
+    cluster.broker(3).kill()?;
+    cluster.broker(3).empty_directory()?;
+    let client = &start(cluster).await?;
+    wait_finding(cluster, "tidelog bucket refill").await?;
+    run(cluster, "bucket refill")?;
+    read_back(client, "audit", 0..10).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn one_broker_with_a_long_history_keeps_it_also_while_it_is_down() -> Result<()> {
+    let mut site = Site::start_with(3, |cluster| {
+        for id in [1, 2] {
+            cluster.broker(id).set_env("TIDELOG__BUCKET__HISTORY", "off");
+        }
+    })
+    .await?;
+    let (at, admin) = (point_time(&site.cluster)?, site.client.admin());
+    site.cluster.broker(3).stop().await?;
+    let wanted = admin.list_restore_points().await?.len() + 15;
+    wait::until("more points than the shortest history has", TIMEOUT, async || {
+        let points = admin.list_restore_points().await?;
+        ensure!(points.len() >= wanted && points.iter().any(|one| format!("@{}", one.time_ms) == at));
+        Ok(())
+    })
+    .await
+}

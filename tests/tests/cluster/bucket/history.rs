@@ -104,12 +104,9 @@ async fn cluster_goes_back_and_forth_while_retention_rests() -> Result<()> {
     let cluster = &site.cluster;
     wait_finding(cluster, "resume-retention").await?;
     run(cluster, "topic alter orders --config retention.ms=1000")?;
-    wait::until("the preview", TIMEOUT, async || {
-        let shown = run_json(cluster, "bucket resume-retention --dry-run")?;
-        ensure!(shown["expired"][ORDERS]["records"].as_u64() > Some(0), "{shown}");
-        Ok(())
-    })
-    .await?;
+    // The first preview must have them, although no check has run since the change.
+    let shown = run_json(cluster, "bucket resume-retention --dry-run")?;
+    ensure!(shown["expired"][ORDERS]["records"].as_u64() > Some(0), "{shown}");
     read_back(&site.client, ORDERS, 0..40).await?;
     run(cluster, "bucket resume-retention")?;
     until_empty(&site.client).await

@@ -29,6 +29,7 @@ use crate::partition::{ReplicaManager, Reprieve};
 use crate::points::{CheckResult, Points};
 
 const CHECK_TIMEOUT: Duration = Duration::from_secs(8);
+const PREVIEW_POLL: Duration = Duration::from_millis(250);
 
 /// The time that each broker's check took, or the cause of its failure.
 pub type Checks = Vec<(BrokerId, Result<Duration, String>)>;
@@ -127,7 +128,12 @@ impl BucketService {
         if !image.bucket.retention_rests {
             return Ok(None);
         }
-        for (id, spared) in self.replicas.spared() {
+        let (mut found, deadline) = (self.replicas.spared(&image), Instant::now() + within / 2);
+        while is_dry_run && found.values().any(|one| one.is_unchecked) && Instant::now() < deadline {
+            tokio::time::sleep(PREVIEW_POLL).await;
+            found = self.replicas.spared(&self.metadata.image());
+        }
+        for (id, spared) in found {
             let topic = image
                 .topic(id.topic_id)
                 .filter(|topic| caller.may_know(&topic.name));
@@ -135,6 +141,7 @@ impl BucketService {
             let sum = topics.entry(name).or_default();
             (sum.records, sum.size_bytes) =
                 (sum.records + spared.records, sum.size_bytes + spared.size_bytes);
+            sum.is_unchecked |= spared.is_unchecked;
         }
         if !is_dry_run {
             self.propose(caller, BucketCommand::ResumeRetention, within)

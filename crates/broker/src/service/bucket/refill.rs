@@ -17,7 +17,7 @@ use tidelog_cluster::bucket::{BucketCommand, Lag, RefillStep};
 use tidelog_cluster::{BrokerIncarnation, ClusterImage, MetadataIndex, TopicImage, copies};
 use tidelog_types::archive::Archive;
 use tidelog_types::{
-    ErrorCode, Offset, PartitionIndex, PartitionRegistration, Refusal, TopicId, TopicIdPartition,
+    ErrorCode, LeaderEpoch, Offset, PartitionIndex, PartitionRegistration, Refusal, TopicId, TopicIdPartition,
 };
 
 use super::BucketService;
@@ -40,6 +40,8 @@ pub struct Refills {
     /// from the newest.
     pub point_ms: Option<i64>,
     pub accepts_loss: bool,
+    /// True to report the replicas as they are.
+    pub is_dry_run: bool,
     /// The furthest position of a group in each partition. New records begin there at the earliest.
     pub positions: BTreeMap<u32, u64>,
 }
@@ -48,6 +50,7 @@ pub struct Refills {
 pub struct RefillResult {
     pub partition: PartitionIndex,
     pub end: Offset,
+    pub last_epoch: Option<LeaderEpoch>,
     /// True if the point was behind, or an object was lost.
     pub lacks_records: bool,
 }
@@ -86,9 +89,21 @@ impl BucketService {
                 .partition(*index)
                 .is_some_and(|known| known.leader.is_none())
         });
+        let mut done = Vec::new();
+        if request.is_dry_run {
+            for partition in wanted {
+                let log = self.log_of(&topic, partition)?;
+                done.push(RefillResult {
+                    partition,
+                    end: log.settle().await?,
+                    last_epoch: log.last_epoch(),
+                    lacks_records: false,
+                });
+            }
+            return Ok(done);
+        }
         let job = self.job(caller, topic, &request).await?;
         job.check(&wanted).await?;
-        let mut done = Vec::new();
         for some in wanted.chunks(PARTITIONS_AT_ONCE) {
             let mut pending = Vec::<BoxFuture<'_, _>>::new();
             for index in some {
@@ -97,6 +112,16 @@ impl BucketService {
             done.extend(try_join_all(pending).await?);
         }
         Ok(done)
+    }
+
+    fn log_of(&self, topic: &TopicImage, partition: PartitionIndex) -> Result<Refill, Refusal> {
+        let topic_id = topic.id;
+        let own = self.replicas.partition(TopicIdPartition { topic_id, partition });
+        let own = own.ok_or_else(|| refused("this broker has no replica of the partition", "retry"))?;
+        Ok(Refill::new(
+            own,
+            topic.partitions[partition.0 as usize].leader_epoch,
+        ))
     }
 
     /// Reads the point as it is now.
@@ -224,15 +249,19 @@ impl Job<'_> {
                 "bring back a broker that has it",
             ));
         }
-        let holder = known
-            .isr
+        let image = self.service.metadata.image();
+        let absent = known
+            .replicas
             .iter()
-            .chain(&known.elr)
-            .next()
-            .filter(|_| !self.request.accepts_loss)?;
+            .filter(|broker| !image.is_unfenced(**broker));
+        let holder = known.isr.iter().chain(&known.elr).chain(absent).next();
+        let holder = holder.filter(|_| !self.request.accepts_loss)?;
         let advice = "start that broker. If it is lost, pass --accept-loss: the records after the newest restore \
              point are then gone";
-        Some(refused(format!("broker {holder} has all its records"), advice))
+        Some(refused(
+            format!("broker {holder} is down, and may have later records"),
+            advice,
+        ))
     }
 
     async fn run(&self, index: PartitionIndex) -> Result<RefillResult, Refusal> {
@@ -249,16 +278,19 @@ impl Job<'_> {
 
     async fn fill(&self, index: PartitionIndex) -> Result<RefillResult, RefillError> {
         let (replicas, from) = (&self.service.replicas, self.in_point(index));
-        let partition = replicas
-            .partition(self.target(index))
-            .ok_or_else(|| refused("this broker has no replica of it", "retry"))?;
-        let mut log = Refill::new(partition, self.topic.partitions[index.0 as usize].leader_epoch);
+        let mut log = self.service.log_of(&self.topic, index)?;
         let mut lacks_records = self.point.behind().any(|(id, _)| id == from);
         let had = log.settle().await?;
         // A replica that was out of sync may still have more than the point.
-        if self.source != self.topic.id
-            || had < self.point.rows.get(&from).map_or(Offset::ZERO, |row| row.end)
-        {
+        let has_less = self.point.rows.get(&from).is_some_and(|row| {
+            let saved = row
+                .pieces
+                .last()
+                .map(|piece| piece.last_epoch)
+                .or(row.archive.last_epoch);
+            had < row.end || log.last_epoch().is_some_and(|own| Some(own) < saved)
+        });
+        if has_less || self.source != self.topic.id {
             lacks_records |= self.take_archive(index).await?;
             let downloaded = self.download(index, &mut log, lacks_records).await;
             if downloaded.is_err() && log.settle().await? != had {
@@ -283,6 +315,7 @@ impl Job<'_> {
         Ok(RefillResult {
             partition: index,
             end,
+            last_epoch: log.last_epoch(),
             lacks_records,
         })
     }

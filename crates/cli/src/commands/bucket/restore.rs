@@ -105,7 +105,7 @@ pub(super) async fn refill(flags: &RefillFlags) -> Result<()> {
     let sentence = match ends.len() {
         0 => "no partition lacks a leader, so nothing was changed".to_owned(),
         count => format!(
-            "refilled {}; records after the newest restore point are lost",
+            "refilled {}; records that neither the bucket nor a replica had are lost",
             plural(count, "partition")
         ),
     };

@@ -1,10 +1,11 @@
 //! `tidelog bucket resume-retention`.
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use bytesize::ByteSize;
 use clap::Args;
 use serde_json::{Map, json};
 
+use super::reporting;
 use crate::args::ConnectFlags;
 use crate::commands::confirm::{self, ConfirmFlag};
 use crate::output::{self, Columns, OutputFlag, OutputFormat};
@@ -14,6 +15,9 @@ pub(crate) struct Flags {
     /// Show what retention would delete, and change nothing
     #[arg(long)]
     dry_run: bool,
+    /// Go on although some partitions could not be checked
+    #[arg(long)]
+    force: bool,
     #[command(flatten)]
     confirm: ConfirmFlag,
     #[command(flatten)]
@@ -24,10 +28,21 @@ pub(crate) struct Flags {
 
 pub(super) async fn run(flags: &Flags) -> Result<()> {
     let (admin, format) = (flags.connect.admin().await?, flags.output.output);
-    let Some(expired) = admin.preview_retention().await? else {
+    let preview = reporting(admin.preview_retention(), || {
+        "looking for expired records".to_owned()
+    });
+    let Some(expired) = preview.await? else {
         let shown = json!({"resumed": false, "expired": {}});
         return output::done(format, &shown, "retention does not rest, so nothing was changed");
     };
+    let unchecked = expired.iter().filter(|(_, one)| one.is_unchecked);
+    let unchecked: Vec<_> = unchecked.map(|(topic, _)| topic.clone()).collect();
+    ensure!(
+        unchecked.is_empty() || flags.force,
+        "the expired records of {} are not known yet, so nothing was changed; retry when the cluster is \
+         healthy, or pass --force, which may delete all their records",
+        output::some_of(&unchecked)
+    );
     let (mut columns, mut topics) = (Columns::new(&["TOPIC", "EXPIRED RECORDS", "SIZE"]), Map::new());
     for (topic, one) in &expired {
         columns.row([
