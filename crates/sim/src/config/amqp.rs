@@ -48,7 +48,7 @@ pub(crate) fn draw_queue(name: GroupId, id: u64, random: &mut Random) -> CreateQ
     let (has_ttl, has_length) = (random.per_mille(600), random.per_mille(600));
     let mut number = |low, high| Value::Integer(random.between(low, high) as i64);
     let arguments = [
-        ("x-expires", kind > 0, number(300, 3000)),
+        ("x-expires", kind > 0, number(100, 1200)),
         ("x-message-ttl", has_ttl || is_quorum, number(1, 1000)),
         ("x-max-length", has_length && !is_quorum, number(0, 4)),
         ("x-dead-letter-exchange", has_letters(queue_id), "letters".into()),
