@@ -72,6 +72,7 @@ mod tests {
             if kind == '-' { batch.emptied() } else { batch }.into_bytes()
         });
         let read = PartitionData {
+            epoch_start: Offset::ZERO,
             batches: batches.collect(),
             high_watermark: Offset(high_watermark),
             stable_offset: Offset(high_watermark),

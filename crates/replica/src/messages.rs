@@ -100,6 +100,8 @@ pub enum AppendOutcome {
 /// The range that a consumer may read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ConsumerRead {
+    /// The offset at which this leader's records begin.
+    pub epoch_start: Offset,
     /// The requested offset.
     pub from: Offset,
     /// The high watermark (R10), or the stable offset for a committed reader (R22). The range is

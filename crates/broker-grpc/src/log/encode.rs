@@ -122,6 +122,7 @@ pub(super) fn fetched(
                 high_watermark: fetched.high_watermark.0,
                 log_start_offset: fetched.log_start.0,
                 leader_epoch: fetched.leader_epoch.0,
+                epoch_start_offset: Some(fetched.epoch_start.0),
                 next_offset: fetched.next_offset.0,
                 stable_offset: (fetched.readable_end < fetched.high_watermark)
                     .then_some(fetched.readable_end.0),
@@ -276,6 +277,7 @@ mod tests {
                 fetch_offset: 5,
             };
             let fetched = PartitionData {
+                epoch_start: Offset::ZERO,
                 high_watermark: Offset(99),
                 log_start: Offset(0),
                 leader_epoch: LeaderEpoch(1),

@@ -84,6 +84,8 @@ pub struct PartitionData {
     pub readable_end: Offset,
     pub log_start: Offset,
     pub leader_epoch: LeaderEpoch,
+    /// The offset at which this leader's records begin.
+    pub epoch_start: Offset,
     /// Offset for the next fetch.
     pub next_offset: Offset,
 }
@@ -438,6 +440,7 @@ impl Partition {
             readable_end: read.until,
             log_start: read.log_start,
             leader_epoch: read.leader_epoch,
+            epoch_start: read.epoch_start,
             next_offset: found.next.max(read.from),
         };
         Ok((data, download))

@@ -368,6 +368,7 @@ fn leader(snapshot: &Snapshot, slot: &Slot) -> Option<(String, LeaderEpoch)> {
 fn check(fetched: FetchedBatches) -> VerifiedFetch {
     let mut verified = VerifiedFetch {
         leader_epoch: fetched.leader_epoch,
+        epoch_start: fetched.epoch_start,
         high_watermark: fetched.high_watermark,
         batches: Vec::with_capacity(fetched.batches.len()),
         damaged: None,

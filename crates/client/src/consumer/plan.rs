@@ -362,6 +362,7 @@ mod tests {
         fn respond(&mut self, slot: u64, fetch_id: u64, count: u64) {
             let at = self.slots.by_id[&SlotId(slot)].fetch_offset.0;
             let verified = VerifiedFetch {
+                epoch_start: None,
                 leader_epoch: LeaderEpoch(5),
                 high_watermark: Offset(at + count),
                 batches: (count > 0).then(|| batch(at, count)).into_iter().collect(),

@@ -73,6 +73,8 @@ pub(super) struct Slot {
     pub(super) fetch_offset: Offset,
     /// The newest leader epoch seen in a response (R6).
     pub(super) seen_epoch: Option<LeaderEpoch>,
+    /// The epoch of the leader whose records led up to `fetch_offset`.
+    pub(super) fetched_in: Option<LeaderEpoch>,
     pub(super) high_watermark: Option<Offset>,
     /// The id of the in-flight fetch for this partition.
     pub(super) in_flight: Option<u64>,
@@ -121,6 +123,7 @@ impl Slot {
             is_confirmed: false,
             fetch_offset: Offset::ZERO,
             seen_epoch: None,
+            fetched_in: None,
             high_watermark: None,
             in_flight: None,
             last_fetch: None,
@@ -164,10 +167,23 @@ impl Slot {
         self.rewound_to = Some(start);
     }
 
+    /// Goes back because a new leader has other records from `start` on.
+    pub(super) fn follow_truncation(&mut self, start: Offset) {
+        tracing::warn!(partition = %self.partition, offset = %start, "the partition has lost its newest records; reading on from there");
+        self.drop_buffer();
+        self.high_watermark = None;
+        if start < self.position {
+            // A member must not commit past earlier records that it has not processed.
+            let committed = self.incarnation.map(|_| self.marks.last_committed());
+            self.must_commit_start = committed > Some(start);
+            self.begin_at(committed.map_or(start, |committed| committed.min(start)));
+        }
+    }
+
     /// Begins to read at an offset.
     pub(super) fn begin_at(&mut self, offset: Offset) {
         self.start = Start::Known;
-        self.is_confirmed = false;
+        (self.is_confirmed, self.fetched_in) = (false, None);
         (self.position, self.fetch_offset) = (offset, offset);
         if self.was_reset && self.marks.begins_at_most(offset) {
             self.marks.skip_to(offset);

@@ -29,6 +29,8 @@ pub(super) struct SlotId(pub(super) u64);
 #[derive(Debug)]
 pub(super) struct VerifiedFetch {
     pub(super) leader_epoch: LeaderEpoch,
+    /// The offset at which that leader's records begin. Older brokers do not send it.
+    pub(super) epoch_start: Option<Offset>,
     pub(super) high_watermark: Offset,
     pub(super) batches: Vec<Batch>,
     /// Offset and cause of the first corrupt batch. Later batches were dropped.
@@ -301,13 +303,18 @@ impl Slots {
             }
             slot.in_flight = None;
             slot.see_epoch(fetched.leader_epoch);
+            if let Some(start) = fetched.epoch_start.filter(|start| *start < slot.fetch_offset)
+                && slot.fetched_in.is_some_and(|epoch| epoch < fetched.leader_epoch)
+            {
+                return slot.follow_truncation(start);
+            }
             slot.high_watermark = slot.high_watermark.max(Some(fetched.high_watermark));
             slot.is_confirmed = true;
             slot.succeeded();
             if fetched.batches.is_empty() {
                 slot.missed(true);
             } else {
-                slot.last_served = Some(fetch_id);
+                (slot.last_served, slot.fetched_in) = (Some(fetch_id), Some(fetched.leader_epoch));
             }
             slot.append(fetched.batches);
             if let Some((at, cause)) = fetched.damaged {

@@ -55,6 +55,7 @@ impl FetchResponse {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct FetchedBatches {
     pub(crate) leader_epoch: LeaderEpoch,
+    pub(crate) epoch_start: Option<Offset>,
     pub(crate) high_watermark: Offset,
     /// Each element is one RecordBatch. The first may start below the fetch offset.
     pub(crate) batches: Vec<Bytes>,
@@ -110,6 +111,7 @@ fn answer(response: v1::FetchResponse) -> Result<FetchResponse> {
         let partition = topic_partition(&proto.topic, proto.partition)?;
         let fetched = refused(proto.error).map(|()| FetchedBatches {
             leader_epoch: LeaderEpoch(proto.leader_epoch),
+            epoch_start: proto.epoch_start_offset.map(Offset),
             high_watermark: Offset(proto.high_watermark),
             batches: proto.batches,
         });

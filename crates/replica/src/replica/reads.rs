@@ -39,6 +39,7 @@ impl Replica {
             has_aborts: isolation == Isolation::Committed && (from < log.aborts_end || is_archived),
             log_start: log.log_start(),
             leader_epoch: leader.epoch,
+            epoch_start: leader.start_offset,
         })
     }
 

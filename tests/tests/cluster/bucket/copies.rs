@@ -165,12 +165,24 @@ async fn refill_takes_a_replica_that_has_more_than_the_bucket() -> Result<()> {
     send(client, "audit", 5..10).await?;
     cluster.broker(2).stop().await?;
     send(client, "audit", 10..11).await?;
+    let mut reader = client.consumer().partition("audit", 0, 10).build().await?;
+    assert_eq!(reader.recv().await?.offset, 10);
+    let partitions = client.partitions("audit").await?;
+    reader.pause(&partitions)?;
     cluster.broker(3).kill()?;
     cluster.broker(3).empty_directory()?;
     let client = &start(cluster).await?;
     wait_finding(cluster, "tidelog bucket refill").await?;
     run(cluster, "bucket refill")?;
-    read_back(client, "audit", 0..10).await
+    read_back(client, "audit", 0..10).await?;
+    // The reader has passed an offset that now gets another record.
+    send(client, "audit", 50..53).await?;
+    reader.resume(&partitions)?;
+    assert_eq!(
+        tokio::time::timeout(TIMEOUT, reader.recv()).await??.key,
+        record("audit", 50).key
+    );
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -20,6 +20,7 @@ fn respond(slots: &mut Slots, slot: u64, batches: Vec<Batch>) {
     let id = SlotId(slot);
     slots.by_id.get_mut(&id).unwrap().in_flight = Some(9);
     let verified = VerifiedFetch {
+        epoch_start: None,
         leader_epoch: LeaderEpoch(1),
         high_watermark: Offset(100),
         batches,
@@ -154,6 +155,7 @@ fn response_from_before_seek_is_ignored() {
     slots.by_id.get_mut(&SlotId(0)).unwrap().in_flight = Some(1);
     slots.with(SlotId(0), |slot| slot.seek(StartAt::Offset(50)));
     let late = VerifiedFetch {
+        epoch_start: None,
         leader_epoch: LeaderEpoch(1),
         high_watermark: Offset(9),
         batches: vec![batch(0, 3)],
@@ -229,6 +231,7 @@ fn corruption_is_reported_after_preceding_records() {
     let mut slots = slots(1);
     slots.by_id.get_mut(&SlotId(0)).unwrap().in_flight = Some(1);
     let verified = VerifiedFetch {
+        epoch_start: None,
         leader_epoch: LeaderEpoch(1),
         high_watermark: Offset(9),
         batches: vec![batch(0, 1)],
