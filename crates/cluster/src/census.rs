@@ -22,11 +22,9 @@ use crate::change::Change;
 use crate::copies;
 use crate::image::{ClusterImage, TopicImage};
 use crate::level::{self, FIFTH, FOURTH};
-use crate::lineage::{Generation, LogCopy, LogRemains, LogReport};
+use crate::lineage::{Generation, LogCopy, LogRemains, LogReport, MAX_GENERATIONS};
 use crate::recovery::{self, EPOCH_JUMP, Survivors};
 
-/// Maximum number of recoveries that the metadata remembers.
-const MAX_GENERATIONS: usize = 16;
 /// Maximum number of partitions in one report, which keeps it below the size limit of commands.
 pub const MAX_REPORTED_LOGS: usize = 3000;
 

@@ -7,6 +7,7 @@ use tidelog_types::{ClusterId, Offset, PartitionRegistration, TopicId, TopicIdPa
 
 use crate::bucket::PointName;
 use crate::image::{ClusterImage, TopicImage};
+use crate::lineage::MAX_GENERATIONS;
 
 /// Byte 8 of a copy's id. No random UUID has it, because that byte holds the variant.
 const MARK: u8 = 0x0c;
@@ -57,7 +58,11 @@ pub fn earlier_writers(
     cluster: ClusterId,
 ) -> Vec<(ClusterId, Offset)> {
     let generations = &image.lineage.0;
-    let founder = image.bucket.notices.first().map(|notice| notice.cluster);
+    // A full lineage may have lost its oldest recoveries.
+    let founder = image
+        .bucket
+        .ancestor
+        .filter(|_| generations.len() < MAX_GENERATIONS);
     let count = generations
         .iter()
         .position(|one| one.cluster == cluster)

@@ -10,6 +10,9 @@ use tidelog_types::{
 
 use crate::ids::MetadataIndex;
 
+/// Maximum number of recoveries that the metadata remembers.
+pub(crate) const MAX_GENERATIONS: usize = 16;
+
 /// A cluster's recoveries, oldest first.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Lineage(pub Vec<Arc<Generation>>);

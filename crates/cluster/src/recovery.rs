@@ -118,7 +118,11 @@ pub fn recover(old: &ClusterImage, voters: &[BrokerId], survivors: &Survivors, i
     if level::check_schemas(old).is_ok() {
         changes.push(Change::Schemas(schemas::after_recovery(&old.schemas)));
     }
-    changes.extend(rounds::change(old, old.bucket.after_recovery()));
+    let mut bucket = old.bucket.after_recovery();
+    if bucket.is_active() && old.lineage.0.is_empty() && old.feature_level >= level::SIXTH {
+        bucket.ancestor = old.cluster_id;
+    }
+    changes.extend(rounds::change(old, bucket));
     let mut losses = Vec::new();
     for (partition, known) in old.kept_partitions() {
         let mut registration = PartitionRegistration {

@@ -55,6 +55,17 @@ pub(crate) fn claim(
         .max(newest.map_or(0, |name| name.round))
         .saturating_add(1);
     if image.feature_level >= SIXTH {
+        // The points of the stopped successor join the history, and erasures reach its folder.
+        for notice in notices
+            .iter()
+            .rev()
+            .filter(|notice| Some(notice.cluster) != image.cluster_id)
+        {
+            bucket.round = bucket.round.max(notice.round);
+            if bucket.notices.iter().all(|known| known.cluster != notice.cluster) {
+                bucket.notices.push(*notice);
+            }
+        }
         (bucket.claimed_round, bucket.sweep.scrubbed_round) = (bucket.round, 0);
     }
     let is_emptied = image.bucket.stop == Some(Stop::PointMissing);

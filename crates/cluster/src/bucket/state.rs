@@ -24,6 +24,8 @@ pub struct BucketImage {
     /// The notices that recoveries left in the folders of earlier clusters, oldest first. This
     /// cluster deletes in such a folder only while its notice is the newest name there.
     pub notices: Vec<PointName>,
+    /// The cluster before the oldest recovery of the lineage, from feature level 6 on.
+    pub ancestor: Option<ClusterId>,
     /// True if the cluster was restored as a drill.
     pub is_trial: bool,
     pub stop: Option<Stop>,
@@ -177,6 +179,7 @@ impl BucketImage {
         Self {
             has_begun: self.has_begun,
             round: self.round,
+            ancestor: self.ancestor,
             is_trial: self.is_trial,
             purged_partitions: self.unerased_partitions(),
             purged_topics: self.purged_topics.clone(),

@@ -144,6 +144,7 @@ pub(super) fn encode_record(bucket: &BucketImage) -> pb::BucketRecord {
         spared_topics: topics_to(&bucket.spared_topics),
         claimed_round: bucket.claimed_round,
         retention_rests: bucket.retention_rests,
+        ancestor_id: bucket.ancestor.map(|id| id.as_bytes().to_vec().into()),
         sweep: Some(sweep_to(&bucket.sweep)),
     }
 }
@@ -165,6 +166,11 @@ pub(super) fn decode_record(record: pb::BucketRecord) -> Result<BucketImage, Dec
         spared_topics: topics_from(&record.spared_topics)?,
         claimed_round: record.claimed_round,
         retention_rests: record.retention_rests,
+        ancestor: record
+            .ancestor_id
+            .as_ref()
+            .map(|id| uuid!(ClusterId, id[..], "cluster id"))
+            .transpose()?,
         sweep: sweep_from(&record.sweep.unwrap_or_default())?,
     })
 }

@@ -119,6 +119,8 @@ async fn r38_superseded_cluster_uploads_nothing_until_it_claims() -> Result<()> 
     wait_point(&successor)?;
     read_back(&client, ORDERS, 0..30).await?;
     assert_eq!(site.segments(), segments);
+    send(&client, ORDERS, 30..33).await?;
+    let at_successor = point_time(&successor)?;
 
     run(&site.cluster, "bucket claim")?;
     assert_eq!(wait_finding(&successor, "has taken over").await?, UNHEALTHY);
@@ -130,7 +132,18 @@ async fn r38_superseded_cluster_uploads_nothing_until_it_claims() -> Result<()> 
     let preview = site.store.recover(&successor, &["--dry-run"])?;
     assert_eq!(preview["old_cluster_id"], claimant);
     assert_eq!(preview["losses"], serde_json::json!({}));
-    Ok(())
+
+    run(
+        &site.cluster,
+        &format!("bucket restore orders --at {at_successor} --as other"),
+    )?;
+    read_back(&site.client, "other", 0..33).await?;
+    site.client.admin().delete_topic_at_once(ORDERS).await?;
+    wait::until("the erasure in both folders", TIMEOUT, async || {
+        ensure!(site.segments().is_empty());
+        Ok(())
+    })
+    .await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

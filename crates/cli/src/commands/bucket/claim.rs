@@ -21,8 +21,7 @@ pub(crate) struct Flags {
 pub(super) fn run(flags: &Flags) -> Result<()> {
     confirm::ask(
         flags.confirm,
-        "Claim the bucket? A copy or a successor of this cluster stops. Only a drill with its \
-         --cluster-id can then read what a successor has written.",
+        "Claim the bucket? A copy or a successor of this cluster stops. Its restore points stay for bucket.history.",
     )?;
     run_interruptible(Effect::Changes, async {
         let claimed = flags.connect.admin().await?.claim_bucket().await?;
