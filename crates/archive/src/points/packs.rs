@@ -33,6 +33,12 @@ fn is_saved(topic: &TopicImage) -> bool {
     topic.is_internal || topic.configs.uses_bucket()
 }
 
+/// True if a topic's compactions take it out of the earlier points. After a restore that waits
+/// until retention resumes, because the operator may still choose another point.
+fn erases_history(image: &ClusterImage, topic: &TopicImage) -> bool {
+    compaction_erases(topic) && !image.bucket.retention_rests
+}
+
 impl Draft {
     pub(super) const fn new(point: Point, cluster: ClusterId, round: u64) -> Self {
         Self {
@@ -85,7 +91,7 @@ impl Draft {
         for before in old.topics().chain(old.deleted_topics()) {
             let is_due = match image.topic(before.id).or_else(|| image.deleted_topic(before.id)) {
                 None => !is_saved(before) && is_erased(before.id),
-                Some(now) => compaction_erases(now) && !compaction_erases(before),
+                Some(now) => erases_history(&image, now) && !erases_history(&old, before),
             };
             if is_due {
                 self.erase(before.id, 0, Some(0));
@@ -107,7 +113,11 @@ impl Draft {
             Ok(new) => row = new,
             Err(lag) => row.fall_behind(lag, self.point.image.archive(id)),
         }
-        if before != (row.revision, row.archive.generation) && self.point.compaction_erases(id.topic_id) {
+        let erases = self
+            .point
+            .topic(id.topic_id)
+            .is_some_and(|topic| erases_history(&self.point.image, topic));
+        if before != (row.revision, row.archive.generation) && erases {
             self.erase(id.topic_id, first_round, since);
             since = since.filter(|_| !is_repacked);
         }

@@ -109,6 +109,7 @@ impl Sweeper {
             report.audited_claim = claimed_round;
         }
         is_erased &= due.iter().all(|(need, ..)| *need != Need::Erasure);
+        is_erased &= !point.image.bucket.retention_rests;
         if is_erased && !point.behind().any(|(id, _)| point.compaction_erases(id.topic_id)) {
             report.erased_before = point.began_at;
         }

@@ -70,8 +70,10 @@ impl BucketConfig {
             )
         })?;
         // A relative time would differ among the brokers.
-        let at =
-            given(&bucket.recover_at).map(|text| text.trim_start_matches('@').parse::<jiff::Timestamp>());
+        let at = given(&bucket.recover_at).map(|text| match text.strip_prefix('@').map(str::parse) {
+            Some(Ok(ms)) => jiff::Timestamp::from_millisecond(ms),
+            _ => text.trim_start_matches('@').parse(),
+        });
         let at = at.transpose().map_err(|_| {
             invalid(
                 "bucket.recover_at",
@@ -145,6 +147,10 @@ mod tests {
             ("bucket = { url = '/b', interval_ms = 0 }", "bucket.interval_ms"),
             ("bucket = { url = '/b', recover = 'yes' }", "bucket.recover"),
             ("bucket = { url = '/b', history = '1' }", "bucket.history"),
+            (
+                "bucket = { url = '/b', recover_at = '@1800000000000' }",
+                "needs bucket.recover",
+            ),
             ("bucket = { url = '/b', recover_at = '-1h' }", "bucket.recover_at"),
             (
                 "bucket = { url = '/b', recover_at = '2026-11-30T14:00Z' }",
