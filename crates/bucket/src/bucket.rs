@@ -150,7 +150,7 @@ impl Bucket {
     }
 
     /// Copies an object within the store, without a download.
-    pub async fn copy(&self, from: ObjectName, to: ObjectName) -> Result<(), BucketError> {
+    pub(crate) async fn copy(&self, from: ObjectName, to: ObjectName) -> Result<(), BucketError> {
         self.store.copy(&names::path(from), names::path(to)).await
     }
 

@@ -14,6 +14,7 @@ mod blocks;
 mod bucket;
 mod check;
 mod cloud;
+mod copying;
 mod credentials;
 mod directory;
 mod footers;

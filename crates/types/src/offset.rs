@@ -107,6 +107,8 @@ pub struct Sequence(u32);
 impl Sequence {
     /// The first sequence of every producer epoch.
     pub const ZERO: Self = Self(0);
+    /// The sequence after which [`Self::ZERO`] comes again.
+    pub const LAST: Self = Self(i32::MAX as u32);
     const MODULUS: u64 = i32::MAX as u64 + 1;
 
     /// Converts from the wire field. Returns `None` if it is negative.

@@ -30,6 +30,8 @@ pub enum StoreFault {
     Full,
     /// Segments are stored, but their responses wait until the fault ends. So none is committed.
     HoldSegments,
+    /// The next copy is confirmed without any effect, and the fault ends.
+    DropCopy,
 }
 
 pub struct Proxy {
@@ -130,6 +132,10 @@ impl Shared {
                 Some(StoreFault::Forbidden) => refuse(caller, "403 Forbidden", "AccessDenied"),
                 Some(StoreFault::Full) if head.word(0) == "PUT" => {
                     refuse(caller, "507 Insufficient Storage", "StorageFull")
+                }
+                Some(StoreFault::DropCopy) if head.lines.contains("x-amz-copy-source") => {
+                    self.state.lock().fault = None;
+                    { caller }.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n")
                 }
                 Some(StoreFault::Delay(delay)) => {
                     std::thread::sleep(delay);

@@ -52,7 +52,9 @@ async fn from_check_to_restore(store: Store) -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn garage_serves_from_check_to_restore() -> Result<()> {
     let garage = garage().await?;
-    let mut store = garage.store_at(garage.address());
+    let proxy = Proxy::before(garage.address())?;
+    proxy.inject(StoreFault::DropCopy);
+    let mut store = garage.store_at(proxy.address());
     store
         .flags
         .push("--bucket-option=checksum_algorithm=sha256".to_owned());

@@ -9,7 +9,8 @@ use tidelog_archive::points::restore::{Chunk, Sink};
 use tidelog_log::{Append, BatchToAppend};
 use tidelog_record::{Batch, EmptiedRange};
 use tidelog_types::{
-    BatchInfo, ErrorCode, LeaderEpoch, Marker, Offset, ProducerState, Refusal, TransactionOutcome,
+    BatchInfo, ErrorCode, LeaderEpoch, Marker, Offset, ProducerStamp, ProducerState, Refusal, Sequence,
+    TransactionOutcome,
 };
 
 use super::context::DiskUse;
@@ -99,11 +100,38 @@ impl Refill {
                 producer: None,
             })?);
         }
+        self.write(batches).await
+    }
+
+    /// Lets all producers begin at sequence 0, as they do in a topic that is new to them. Their
+    /// first records would otherwise count as duplicates. Each takes an offset. Returns the end.
+    pub(crate) async fn restart_sequences(&self) -> Result<Offset, Refusal> {
+        let end = self.settle().await?;
+        let states = self.partition.state.lock().replica().log().producers().states();
+        let known = states.iter().filter(|state| !state.batches.is_empty());
+        let batches = known.zip(end.0..).map(|(state, offset)| {
+            Batch::header_only(EmptiedRange {
+                base_offset: Offset(offset),
+                last_offset: Offset(offset),
+                leader_epoch: self.epoch,
+                max_timestamp_ms: state.last_timestamp_ms,
+                producer: Some(ProducerStamp {
+                    id: state.id,
+                    epoch: state.epoch,
+                    base_sequence: Sequence::LAST,
+                }),
+            })
+        });
+        let batches = batches.collect::<Result<_, _>>()?;
+        self.write(batches).await
+    }
+
+    async fn write(&self, batches: Vec<Batch>) -> Result<Offset, Refusal> {
         if !batches.is_empty() {
             let batches = batches
                 .into_iter()
                 .map(|batch| (batch.info(), batch.into_bytes()));
-            self.enqueue(batches.collect(), now_ms)?;
+            self.enqueue(batches.collect(), self.partition.context.hooks.clock().stamp_ms())?;
         }
         self.settle().await
     }

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use tidelog_types::{
-    BatchInfo, BatchKind, Marker, ProducerIdentity, ProducerStamp, ProducerState, RememberedBatch,
+    BatchInfo, BatchKind, Marker, ProducerIdentity, ProducerStamp, ProducerState, RememberedBatch, Sequence,
     TransactionTrace,
 };
 
@@ -18,6 +18,14 @@ pub(super) fn next_state(before: Option<ProducerState>, batch: &BatchInfo) -> Op
 
 fn after_records(before: Option<ProducerState>, batch: &BatchInfo, stamp: ProducerStamp) -> ProducerState {
     let mut state = in_epoch(before, stamp.identity(), batch);
+    // A topic's copy makes its producers begin again, by a batch that jumps to the last sequence.
+    let next = state
+        .batches
+        .back()
+        .map(|newest| newest.last_sequence().advanced_by(1));
+    if stamp.base_sequence == Sequence::LAST && next != Some(Sequence::LAST) {
+        state.batches.clear();
+    }
     if state.batches.len() == ProducerState::REMEMBERED_BATCHES {
         state.batches.pop_front();
     }

@@ -16,7 +16,10 @@ async fn wrong_trim_and_wrong_retention_are_undone_in_the_living_cluster() -> Re
     let site = Site::start_with(3, Cluster::disable_sick_marks).await?;
     let (cluster, client) = (&site.cluster, &site.client);
     run(cluster, "topic alter orders --config segment.ms=3600000")?;
-    send(client, ORDERS, 30..33).await?;
+    let producer = client.producer().build().await?;
+    for number in 30..33 {
+        producer.send(record(ORDERS, number)).await?;
+    }
     let whole = point_time(cluster)?;
     run(cluster, "topic trim orders --to 15")?;
     let trimmed = point_time(cluster)?;
@@ -29,7 +32,10 @@ async fn wrong_trim_and_wrong_retention_are_undone_in_the_living_cluster() -> Re
         for _ in 0..2 {
             run(cluster, &format!("bucket restore orders --at {at} --as {name}"))?;
         }
-        send(client, name, 33..35).await?;
+        // The producer has used these sequences in the old topic.
+        for number in 33..35 {
+            producer.send(record(name, number)).await?;
+        }
         read_back(client, name, first..35).await?;
         let mut reader = client.consumer().topic(name, OffsetAt::Earliest).build().await?;
         assert_eq!(reader.recv().await?.offset, first);
@@ -91,7 +97,14 @@ async fn r39_partition_without_replicas_is_refilled() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cluster_goes_back_and_forth_while_retention_rests() -> Result<()> {
     let mut site = Site::start(1).await?;
+    let erasing =
+        "-c cleanup.policy=compact -c min.compaction.lag.ms=86400000 -c max.compaction.lag.ms=864000000";
+    run(
+        &site.cluster,
+        &format!("topic create table --partitions 1 {erasing}"),
+    )?;
     let early = point_time(&site.cluster)?;
+    send(&site.client, "table", 30..40).await?;
     send(&site.client, ORDERS, 30..40).await?;
     let late = point_time(&site.cluster)?;
     for (at, end) in [(early, 30), (late, 40)] {
@@ -100,6 +113,7 @@ async fn cluster_goes_back_and_forth_while_retention_rests() -> Result<()> {
         site.client = start(&mut site.cluster).await?;
         wait_point(&site.cluster)?;
         read_back(&site.client, ORDERS, 0..end).await?;
+        read_back(&site.client, "table", 30..end).await?;
     }
     let cluster = &site.cluster;
     wait_finding(cluster, "resume-retention").await?;

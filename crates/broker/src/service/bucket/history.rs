@@ -79,11 +79,16 @@ impl BucketService {
         configs.retain(|key, _| !key.starts_with("remote.") && key != UNCLEAN_LEADER_ELECTION);
         // Otherwise the records that were to be saved might expire at once.
         configs.extend([RETENTION_MS, RETENTION_BYTES].map(|key| (key.to_owned(), "-1".to_owned())));
+        let image = self.metadata.image();
+        let active = image.brokers.keys().filter(|id| image.is_active(**id)).count();
         let create = CreateTopic {
             name,
             topic_id: repeated.unwrap_or_else(|| copies::new_id(source.id, opened.name, rand::random())),
             partitions: Some(source.partitions.len() as u32),
-            replication_factor: source.partitions.first().map(|first| first.target().len() as u32),
+            replication_factor: source
+                .partitions
+                .first()
+                .map(|first| first.target().len().min(active) as u32),
             configs,
             placement_start: rand::random(),
             replicas: Vec::new(),

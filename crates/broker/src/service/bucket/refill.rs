@@ -6,16 +6,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{BoxFuture, join_all, try_join_all};
-use tidelog_archive::list::Walk;
-use tidelog_archive::objects::ObjectName;
+use futures::future::{BoxFuture, try_join_all};
 use tidelog_archive::points::history::OpenPoint;
 use tidelog_archive::points::restore::{self, Sink as _};
 use tidelog_archive::points::{Point, Store as _, verify};
-use tidelog_bucket::Bucket;
 use tidelog_cluster::bucket::{BucketCommand, Lag, RefillStep};
 use tidelog_cluster::{BrokerIncarnation, ClusterImage, MetadataIndex, TopicImage, copies};
-use tidelog_types::archive::Archive;
 use tidelog_types::{
     ErrorCode, LeaderEpoch, Offset, PartitionIndex, PartitionRegistration, Refusal, TopicId, TopicIdPartition,
 };
@@ -28,7 +24,6 @@ use crate::service::{Caller, MAX_CHANGE_WAIT};
 
 const PARTITIONS_AT_ONCE: usize = 4;
 const MAX_DOWNLOADS: usize = 4;
-const COPIES_AT_ONCE: usize = 32;
 /// Time for this broker to learn of a new topic.
 const METADATA_WAIT: Duration = Duration::from_secs(5);
 
@@ -303,9 +298,12 @@ impl Job<'_> {
             .positions
             .get(&index.0)
             .filter(|_| !self.topic.is_internal);
-        let end = log
+        let mut end = log
             .conclude(position.map_or(Offset::ZERO, |next| Offset(*next)))
             .await?;
+        if self.source != self.topic.id {
+            end = log.restart_sequences().await?;
+        }
         let epoch = replicas
             .broker_epoch()
             .ok_or_else(|| refused("this broker is not registered", "retry"))?;
@@ -328,7 +326,10 @@ impl Job<'_> {
             return Ok(false);
         };
         let bucket = self.service.points.store()?.objects();
-        let has_loss = from != to && copy_segments(bucket, ends, &archive, self.request.accepts_loss).await?;
+        let has_loss = from != to && !bucket.copy_archive(ends, &archive).await?;
+        if has_loss && !self.request.accepts_loss {
+            return Err(lacking("a segment is missing from the bucket").into());
+        }
         archive.next_generation = None;
         let applied = self.step(index, RefillStep::Archive(archive)).await?;
         let _ = tokio::time::timeout(METADATA_WAIT, self.service.replicas.await_image(applied)).await;
@@ -378,36 +379,4 @@ fn lacking(cause: &str) -> Refusal {
         cause,
         "put the object back, or pass --accept-loss to go on without its records",
     )
-}
-
-/// Gives another partition the same segments. No pointer names a topic, so they fit as they are.
-/// Returns true if one is lost.
-async fn copy_segments(
-    bucket: &Bucket,
-    (from, to): (TopicIdPartition, TopicIdPartition),
-    archive: &Archive,
-    accepts_loss: bool,
-) -> Result<bool, RefillError> {
-    let (mut walk, mut pending, mut has_loss) = (Walk::new(from, archive, archive.start), Vec::new(), false);
-    loop {
-        let next = walk.next(bucket).await?.map(|segment| segment.name);
-        pending.extend(
-            next.map(|name| bucket.copy(ObjectName::Segment(from, name), ObjectName::Segment(to, name))),
-        );
-        if next.is_some() && pending.len() < COPIES_AT_ONCE {
-            continue;
-        }
-        for copied in join_all(std::mem::take(&mut pending)).await {
-            match copied {
-                Err(error) if error.kind.is_loss() && accepts_loss => has_loss = true,
-                Err(error) if error.kind.is_loss() => {
-                    return Err(lacking("a segment is missing from the bucket").into());
-                }
-                other => other?,
-            }
-        }
-        if next.is_none() {
-            return Ok(has_loss);
-        }
-    }
 }
