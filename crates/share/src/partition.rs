@@ -14,7 +14,7 @@ use crate::filters::Filters;
 use crate::ids::Span;
 use crate::limits::CREDIT_TERM;
 use crate::list::List;
-use crate::record::{Bounds, Change, FinishedEntry, Key, State, Timing};
+use crate::record::{Bounds, Change, FinishedEntry, Key, State, TimeRule};
 use crate::report::{Density, Hindrance};
 
 #[derive(Debug, Default)]
@@ -129,7 +129,7 @@ impl Partition {
         self.bounds?.leader_epoch
     }
 
-    pub(crate) fn timing(&self) -> Option<Timing> {
+    pub(crate) fn timing(&self) -> Option<TimeRule> {
         self.bounds?.timing
     }
 

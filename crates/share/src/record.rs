@@ -80,12 +80,12 @@ pub struct Bounds {
     /// metadata is older must not conclude that the queue is gone.
     pub known_at: MetadataIndex,
     /// `None` below feature level 6.
-    pub timing: Option<Timing>,
+    pub timing: Option<TimeRule>,
 }
 
 /// The configs from which the entries have their times (W20).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Timing {
+pub struct TimeRule {
     pub delay: Duration,
     pub time_to_live: Option<Duration>,
     /// A version of the metadata that has them. A coordinator with an older one keeps them.
@@ -96,7 +96,7 @@ pub struct Timing {
     pub shortens: bool,
 }
 
-impl Timing {
+impl TimeRule {
     pub(crate) const fn of(settings: &QueueSettings, known_at: MetadataIndex) -> Self {
         Self {
             delay: settings.delay,

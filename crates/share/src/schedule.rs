@@ -14,7 +14,7 @@ use crate::limits::{CREDIT_TERM, Limits};
 use crate::lookahead::Lookahead;
 use crate::partition::{Partition, Source};
 use crate::queue::Queue;
-use crate::record::{Timing, monotonic_at};
+use crate::record::{TimeRule, monotonic_at};
 
 /// Pause after the log refused a queue's own write.
 const WRITE_RETRY: Duration = Duration::from_millis(250);
@@ -250,7 +250,7 @@ impl Partition {
         if self.is_closed && self.list.entries().len() > index.dead.len() {
             return Some(Task::Clear(id));
         }
-        let is_outdated = |own: Timing| own.is_outdated(settings, at.metadata_index);
+        let is_outdated = |own: TimeRule| own.is_outdated(settings, at.metadata_index);
         if self.bounds.is_some() && self.timing().map_or(at.stores_timing, is_outdated) {
             return Some(Task::Retime(id));
         }

@@ -12,7 +12,7 @@ use tidelog_proto::storage::v1 as stored;
 use tidelog_proto::storage::v1::share_key::Kind as Key;
 use tidelog_proto::storage::v1::share_value::Kind as Value;
 use tidelog_share::record::{
-    Bounds, Change, DeadCause, Disposition, Entry, FinishedEntry, State, Timing, Visibility,
+    Bounds, Change, DeadCause, Disposition, Entry, FinishedEntry, State, TimeRule, Visibility,
 };
 use tidelog_share::{Filters, Grant, Labels, Place, Record, SessionId};
 use tidelog_types::{LeaderEpoch, Offset, PartitionIndex, QueueId, TopicId, TopicIdPartition};
@@ -98,7 +98,7 @@ pub(crate) fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<Record>,
             end: Offset(bounds.end),
             leader_epoch: bounds.leader_epoch.map(LeaderEpoch),
             known_at: MetadataIndex(bounds.known_at),
-            timing: bounds.timing.map(|timing| Timing {
+            timing: bounds.timing.map(|timing| TimeRule {
                 delay: Duration::from_millis(timing.delay_ms),
                 time_to_live: timing.time_to_live_ms.map(Duration::from_millis),
                 known_at: MetadataIndex(timing.known_at),
@@ -142,7 +142,7 @@ fn bounds_to(bounds: Bounds) -> Value {
         end: bounds.end.0,
         leader_epoch: bounds.leader_epoch.map(|epoch| epoch.0),
         known_at: bounds.known_at.0,
-        timing: bounds.timing.map(|timing| stored::ShareTiming {
+        timing: bounds.timing.map(|timing| stored::ShareTimeRule {
             delay_ms: timing.delay.as_millis() as u64,
             time_to_live_ms: timing.time_to_live.map(|time| time.as_millis() as u64),
             known_at: timing.known_at.0,

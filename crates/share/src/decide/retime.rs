@@ -12,7 +12,7 @@ use super::decision::{Builder, PartitionNote};
 use crate::ids::Span;
 use crate::limits::STEP_ENTRIES;
 use crate::partition::{Job, Partition};
-use crate::record::{Bounds, State, Timing, Visibility};
+use crate::record::{Bounds, State, TimeRule, Visibility};
 use crate::scan::{ROUNDING_MS, Run, Scan, ScanResult, ScanStart};
 
 /// The longest delay of SQS, whose messages keep the delay with which they were sent.
@@ -32,9 +32,9 @@ impl Builder<'_> {
         let Some((bounds, settings)) = bounds.zip(self.settings()) else {
             return;
         };
-        let mut new = Timing::of(settings, self.context.at.metadata_index);
+        let mut new = TimeRule::of(settings, self.context.at.metadata_index);
         if let Some(old) = bounds.timing {
-            let lifetime = |own: Timing| own.time_to_live.unwrap_or(Duration::MAX);
+            let lifetime = |own: TimeRule| own.time_to_live.unwrap_or(Duration::MAX);
             new.shortens = old.shortens || lifetime(new) < lifetime(old);
             new.stale_from = Some(bounds.start);
             self.note_partition(id, PartitionNote::Scan(Job::default()));

@@ -12,7 +12,7 @@ use super::decision::{Builder, PartitionNote};
 use crate::command::Effect;
 use crate::limits::CREDIT_TERM;
 use crate::partition::{Job, Source};
-use crate::record::{Bounds, Change, State, Timing, Visibility};
+use crate::record::{Bounds, Change, State, TimeRule, Visibility};
 use crate::scan::{Scan, ScanResult, ScanStart};
 
 /// Pause after a failed scan. A new leader ends it.
@@ -69,7 +69,7 @@ impl Builder<'_> {
         let has_enough = !at.ahead.wants_records(partition, settings);
         let timing = partition
             .timing()
-            .unwrap_or(Timing::of(settings, at.metadata_index));
+            .unwrap_or(TimeRule::of(settings, at.metadata_index));
         let mut scan = Scan {
             partition: id,
             leader,
@@ -200,7 +200,9 @@ impl Builder<'_> {
             end: found.from,
             leader_epoch: None,
             known_at: at.metadata_index,
-            timing: at.stores_timing.then(|| Timing::of(settings, at.metadata_index)),
+            timing: at
+                .stores_timing
+                .then(|| TimeRule::of(settings, at.metadata_index)),
         });
         // W1: the end has moved since the scan began.
         if (found.from != old.end && !is_anywhere) || partition.has_void_entries() {

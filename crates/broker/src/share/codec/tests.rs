@@ -70,7 +70,7 @@ fn records() -> Vec<Record> {
             known_at: MetadataIndex(12),
         })),
         Change::Filters(None),
-        bounds(Some(Timing {
+        bounds(Some(TimeRule {
             delay: Duration::from_millis(1),
             time_to_live: Some(Duration::from_millis(2)),
             known_at: MetadataIndex(13),
