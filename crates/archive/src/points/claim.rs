@@ -73,6 +73,12 @@ pub(super) async fn check(host: &impl Host) -> Result<Option<PointName>, RoundEr
         if earlier.iter().any(|name| name > notice && !name.is_notice()) {
             return Err(Stop::Successor.into());
         }
+        // A second recovery has chosen another point before this cluster began.
+        if let Some(&later) = earlier.last().filter(|name| *name > notice)
+            && Some(host.store().read_notice(later).await?.successor) != before.cluster_id
+        {
+            return Err(Stop::Successor.into());
+        }
         if !earlier.contains(notice) {
             return Err(Stop::PointMissing.into());
         }
@@ -121,7 +127,11 @@ pub async fn claim(host: &impl Host) -> Result<Option<BucketCommand>, RoundError
     }
     let own = cluster_of(&host.image())?;
     let newest = names(host.store(), own).await?.pop();
-    let stopped = stop_successor(host.store(), own, newest).await?;
+    let first = match (newest, host.image().bucket.notices.last().copied()) {
+        (None, Some(notice)) => names(host.store(), notice.cluster).await?.pop(),
+        _ => newest,
+    };
+    let stopped = stop_successor(host.store(), own, first).await?;
     let mut notices = valid_notices(host).await?;
     notices.extend(stopped);
     Ok(Some(BucketCommand::Claim { newest, notices }))

@@ -183,6 +183,15 @@ fn r38_cluster_that_went_back_keeps_the_later_points() {
 }
 
 #[test]
+fn r38_only_the_last_of_two_restores_begins() {
+    let ((world, _), mut sweeper) = (World::with_history(), Sweeper::default());
+    let times = [(); 2].map(|()| world.minute(&mut sweeper));
+    let sources = times.map(|ms| done(take_over(&world, world.at(ms).unwrap())).unwrap());
+    let results = sources.map(|source| done(round(&world.successor(&source))));
+    assert_eq!(results, [Err(Stop::Successor.into()), Ok(())]);
+}
+
+#[test]
 fn r38_claim_after_a_rollback_keeps_the_newer_point() {
     let ((world, id), mut sweeper) = (World::with_history(), Sweeper::default());
     world.minute(&mut sweeper);
