@@ -24,7 +24,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 type Sizes = BTreeMap<SegmentName, u64>;
 
 impl Bucket {
-    /// Copies the segments that the second partition lacks. Returns false if the first has lost any.
+    /// Copies the segments that the second partition lacks. Returns false if any is lost.
     pub async fn copy_archive(
         &self,
         ends @ (from, to): (TopicIdPartition, TopicIdPartition),

@@ -30,6 +30,22 @@ pub trait Sink<B> {
     async fn append(&mut self, chunk: Chunk<B>) -> Result<(), Self::Error>;
 }
 
+/// Keeps nothing, and so only shows what a restore would lack.
+#[derive(Debug)]
+pub struct Rehearsal;
+
+impl<B> Sink<B> for Rehearsal {
+    type Error = BucketError;
+
+    async fn reset(&mut self, _: Offset, _: Vec<ProducerState>) -> Result<(), BucketError> {
+        Ok(())
+    }
+
+    async fn append(&mut self, _: Chunk<B>) -> Result<(), BucketError> {
+        Ok(())
+    }
+}
+
 /// The fields of one append to a log store.
 #[derive(Debug, Clone)]
 pub struct Chunk<B> {

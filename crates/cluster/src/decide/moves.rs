@@ -125,7 +125,9 @@ fn check_target(
         let broker = old.last_known_leader.unwrap_or(old.origin()[0]);
         return Err(cannot(Explanation::new(
             "it has no leader to copy from",
-            format!("start broker {broker}, or give up its records and delete the topic"),
+            format!(
+                "start broker {broker}. If its disk is lost, start it empty, and check the cluster's health"
+            ),
         )));
     }
     Ok(())

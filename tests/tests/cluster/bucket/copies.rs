@@ -1,11 +1,81 @@
 //! Refills and restores beside readers, transactions, deletions and further losses (R39).
 
+use std::path::Path;
 use std::time::Duration;
 
 use tidelog_tests::clocks::WrongClocks;
 use tidelog_tests::steps::backup::{consume, create, run_json};
 
 use super::*;
+
+type Files = Vec<(Vec<u8>, PathBuf)>;
+
+/// Gives each pack other contents for its size, and returns the former ones.
+fn replace_packs(bucket: &Path, contents: fn(usize) -> Vec<u8>) -> Result<Files> {
+    let packs = objects(bucket)
+        .into_iter()
+        .filter(|path| path.to_string_lossy().contains("/packs/"));
+    let packs: Files = packs
+        .filter_map(|path| Some((std::fs::read(&path).ok()?, path)))
+        .collect();
+    for (bytes, path) in &packs {
+        std::fs::write(path, contents(bytes.len()))?;
+    }
+    Ok(packs)
+}
+
+fn put_back(files: Files) -> Result<()> {
+    Ok(files
+        .into_iter()
+        .try_for_each(|(bytes, path)| std::fs::write(path, bytes))?)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn refill_with_cut_packs_is_refused_and_destroys_nothing() -> Result<()> {
+    let mut site = Site::start_with(3, Cluster::disable_sick_marks).await?;
+    let (cluster, client) = (&mut site.cluster, &site.client);
+    for (topic, brokers) in [("alone", "3"), ("paired", "3,2")] {
+        create(cluster, client, topic, brokers).await?;
+        send(client, topic, 0..5).await?;
+    }
+    run(cluster, "topic alter paired -c min.insync.replicas=1")?;
+    cluster.broker(2).stop().await?;
+    send(client, "paired", 5..8).await?;
+    wait_point(cluster)?;
+    cluster.broker(3).kill()?;
+    // Broker 2 must vote before the third voter forgets the metadata.
+    cluster.broker(2).start()?;
+    cluster.broker(2).wait_ready(READY).await?;
+    cluster.broker(3).empty_directory()?;
+    let client = &start(cluster).await?;
+    wait_finding(cluster, "tidelog bucket refill").await?;
+    let packs = replace_packs(site.bucket.path(), |_| vec![0])?;
+    two_more_points(client).await?;
+
+    for topic in ["alone", "paired"] {
+        refused(
+            &attempt(cluster, &format!("bucket refill {topic}"))?,
+            1,
+            &["--accept-loss"],
+        )?;
+    }
+    run(cluster, "bucket refill paired --accept-loss")?;
+    read_back(client, "paired", 0..5).await?;
+    put_back(packs)?;
+    run(cluster, "bucket refill alone")?;
+    read_back(client, "alone", 0..5).await
+}
+
+/// Waits for a point that began after this call, whether it is whole or not.
+async fn two_more_points(client: &Client) -> Result<()> {
+    let count = async || anyhow::Ok(client.admin().list_restore_points().await?.len());
+    let wanted = count().await? + 2;
+    wait::until("two more restore points", TIMEOUT, async || {
+        ensure!(count().await? >= wanted);
+        Ok(())
+    })
+    .await
+}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn refill_hides_no_new_record_and_commits_no_aborted_one() -> Result<()> {
@@ -57,24 +127,14 @@ async fn unfinished_copy_keeps_its_point_and_outlasts_a_recovery() -> Result<()>
     run(cluster, "topic trim orders --to 33")?;
     wait_point(cluster)?;
     // Damage shows only in the download, when the copy exists already.
-    let packs = objects(site.bucket.path())
-        .into_iter()
-        .filter(|path| path.to_string_lossy().contains("/packs/"));
-    let packs: Vec<_> = packs
-        .filter_map(|path| Some((std::fs::read(&path).ok()?, path)))
-        .collect();
-    for (bytes, path) in &packs {
-        std::fs::write(path, vec![0; bytes.len()])?;
-    }
+    let packs = replace_packs(site.bucket.path(), |size| vec![0; size])?;
     let restore = format!("bucket restore orders --at {at} --as copy");
     refused(&attempt(cluster, &restore)?, 1, &["--accept-loss"])?;
     assert_eq!(
         run_json(cluster, &format!("{restore}-part --accept-loss"))?["incomplete_partitions"][0],
         0
     );
-    for (bytes, path) in &packs {
-        std::fs::write(path, bytes)?;
-    }
+    put_back(packs)?;
     wait_finding(cluster, "its restore from the bucket has not finished").await?;
     let later = point_time(cluster)?;
     refused(&attempt(cluster, &restore.replace(&at, &later))?, 1, &[&at])?;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tidelog_archive::objects::BucketError;
 use tidelog_archive::points::history::{self, KeptPoint, OpenPoint};
-use tidelog_archive::points::{Point, Store as _, verify};
+use tidelog_archive::points::{Point, Store as _, is_lost, verify};
 use tidelog_cluster::bucket::BucketCommand;
 use tidelog_cluster::command::CreateTopic;
 use tidelog_cluster::configs::{RETENTION_BYTES, RETENTION_MS, UNCLEAN_LEADER_ELECTION};
@@ -154,6 +154,30 @@ impl BucketService {
         let newest = store.read_point(name).await.map_err(unreachable)?;
         let kept = history::kept(store, name, &newest).await.map_err(unreachable)?;
         Ok((newest, kept))
+    }
+
+    /// Takes a row from the last whole point if it has become shorter since. A round cuts off the
+    /// pieces of a missing pack, and only a leader packs them again.
+    pub(super) async fn restore_lost_tails(&self, point: &mut Point) -> Result<(), Refusal> {
+        let Some(whole) = point.history.points.iter().rfind(|kept| kept.is_whole) else {
+            return Ok(());
+        };
+        let _turn = self.reading.lock().await;
+        let earlier = match history::open(self.points.store()?, &point.history, whole.name).await {
+            Err(error) if is_lost(&error) => return Ok(()),
+            opened => opened.map_err(unreachable)?,
+        };
+        for (id, row) in &mut point.rows {
+            if let Some(old) = earlier.point.rows.get(id)
+                && old.end > row.end
+                && (old.revision, old.archive.newest) == (row.revision, row.archive.newest)
+                && !earlier.erased.contains(&id.topic_id)
+            {
+                row.clone_from(old);
+            }
+        }
+        point.packs.extend(&earlier.point.packs);
+        Ok(())
     }
 
     /// Reads the last point up to a time, or the newest.

@@ -326,8 +326,9 @@ fn stopped(stop: Stop) -> Problems {
              records then count as lost"
         }
         Stop::ForeignPoint => {
-            "stop the other cluster. If the disks were rolled back, restore the newer point instead. Otherwise \
-             claim the bucket; the newer point then stays only for bucket.history"
+            "stop the other cluster, and claim the bucket. Its points then stay for bucket.history, for \
+             `tidelog bucket restore`. If the disks were rolled back, you can instead restore the whole \
+             cluster, which loses what was written here since"
         }
         Stop::Successor => {
             "this cluster takes no writes, so stop it. To keep it instead, stop the other one and claim the \

@@ -136,6 +136,9 @@ impl BucketService {
         point
             .rows
             .retain(|id, _| id.topic_id == source && request.partitions.contains(&id.partition.0));
+        if source == topic.id {
+            self.restore_lost_tails(&mut point).await?;
+        }
         for (id, row) in point.rows.iter_mut().filter(|_| source == topic.id) {
             // Its leader may have uploaded more after the point.
             row.fall_behind(Lag::NoLeader, image.archive(*id));
@@ -285,7 +288,7 @@ impl Job<'_> {
                 .or(row.archive.last_epoch);
             had < row.end || log.last_epoch().is_some_and(|own| Some(own) < saved)
         });
-        if has_less || self.source != self.topic.id {
+        if (has_less && self.may_replace(from, had).await?) || self.source != self.topic.id {
             lacks_records |= self.take_archive(index).await?;
             let downloaded = self.download(index, &mut log, lacks_records).await;
             if downloaded.is_err() && log.settle().await? != had {
@@ -316,6 +319,25 @@ impl Job<'_> {
             last_epoch: log.last_epoch(),
             lacks_records,
         })
+    }
+
+    /// Reads the point's log before it replaces a replica that ends at `had`. Returns false if only
+    /// that replica has some of the records.
+    async fn may_replace(&self, from: TopicIdPartition, had: Offset) -> Result<bool, RefillError> {
+        if had == Offset::ZERO || self.source != self.topic.id {
+            return Ok(true);
+        }
+        let outcome = restore::log(
+            self.service.points.store()?,
+            &self.point,
+            from,
+            &mut restore::Rehearsal,
+        )
+        .await?;
+        match outcome.lost.first() {
+            Some(_) if !self.request.accepts_loss => Err(refusal_of(outcome).into()),
+            first => Ok(first.is_none_or(|lost| lost.start >= had)),
+        }
     }
 
     /// Gives the partition the segments that need not be on a disk. Returns true if one is lost.
@@ -360,10 +382,7 @@ impl Job<'_> {
             } else if self.request.accepts_loss {
                 return Ok(true);
             } else {
-                let cause = outcome.loss.map(|loss| loss.text);
-                return Err(
-                    lacking(cause.as_deref().unwrap_or("the restore point lacks some offsets")).into(),
-                );
+                return Err(refusal_of(outcome).into());
             }
         }
         Err(refused(
@@ -372,6 +391,11 @@ impl Job<'_> {
         )
         .into())
     }
+}
+
+fn refusal_of(outcome: restore::LogOutcome) -> Refusal {
+    let cause = outcome.loss.map(|loss| loss.text);
+    lacking(cause.as_deref().unwrap_or("the restore point lacks some offsets"))
 }
 
 fn lacking(cause: &str) -> Refusal {

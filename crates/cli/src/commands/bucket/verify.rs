@@ -81,7 +81,8 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
     )?;
     ensure!(
         shown.faults.is_empty(),
-        "found {}; put the objects back from the store's old versions, or verify an earlier point with --at",
+        "found {}; put the objects back from the store's old versions, or move the damaged ones away, \
+         so that the brokers save what their disks have again. If a topic was just erased, verify once more",
         plural(shown.faults.len(), "fault")
     );
     Ok(())

@@ -127,7 +127,8 @@ impl Plan {
             let mut pairs: Vec<_> = added.map(|to| (leaving.next(), Some(to))).collect();
             if one.leader.is_none() && (!pairs.is_empty() || leaving.clone().next().is_some()) {
                 bail!(
-                    "{}-{} cannot move, because it has no leader; start broker {}, or give up its records and delete the topic",
+                    "{}-{} cannot move, because it has no leader; start broker {}. If its disk is lost, start it \
+                     empty, and see `tidelog cluster health`",
                     one.topic,
                     one.partition,
                     crate::output::join(&one.from).replace(',', " or ")
