@@ -64,7 +64,7 @@ impl Bucket {
         (from, to): (TopicIdPartition, TopicIdPartition),
         all: &Sizes,
     ) -> Result<(), BucketError> {
-        for some in Vec::from_iter(all.keys().copied()).chunks(COPIES_AT_ONCE) {
+        for some in all.keys().copied().collect::<Vec<_>>().chunks(COPIES_AT_ONCE) {
             let mut pending = Vec::new();
             for &name in some {
                 pending.push(self.copy(ObjectName::Segment(from, name), ObjectName::Segment(to, name)));

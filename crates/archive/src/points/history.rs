@@ -169,7 +169,7 @@ pub(super) async fn advance(
         } else {
             keeping.shortest
         },
-        &Vec::from_iter(unfinished.map(|topic| topic.id)),
+        &unfinished.map(|topic| topic.id).collect::<Vec<_>>(),
     );
     history.erasures.retain(|_, one| {
         if one.round <= bucket.sweep.scrubbed_round {

@@ -73,15 +73,15 @@ impl Refill {
     pub(crate) async fn conclude(&self, next: Offset) -> Result<Offset, Refusal> {
         let (mut end, mut batches) = (self.settle().await?, Vec::new());
         let now_ms = self.partition.context.hooks.clock().stamp_ms();
-        let open = Vec::from_iter(
-            self.partition
-                .state
-                .lock()
-                .replica()
-                .log()
-                .producers()
-                .open_transactions(),
-        );
+        let open: Vec<_> = self
+            .partition
+            .state
+            .lock()
+            .replica()
+            .log()
+            .producers()
+            .open_transactions()
+            .collect();
         for transaction in open {
             let marker = Marker {
                 producer: transaction.producer,
