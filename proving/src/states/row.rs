@@ -18,7 +18,7 @@ pub struct Row {
     /// Configs as `NAME=VALUE`, with spaces between them.
     pub(super) topic_configs: &'static str,
     pub(super) queue_configs: &'static str,
-    /// The topics get these configs when the state falls due.
+    /// The topics get these configs when the state falls due, or the queues if they are theirs.
     pub(super) due_configs: &'static str,
     /// Completes a record, by its number and the time at which it is to fall due.
     pub(super) mark: fn(Record, usize, i64) -> Record,

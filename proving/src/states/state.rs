@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
-use tidelog_client::{ConfigChange, NewQueue, NewTopic, OffsetAt, Record};
+use tidelog_client::{ConfigChange, NewQueue, NewTopic, OffsetAt, QueueChange, Record};
 
 use super::declared;
 use super::row::{End, Row, Shape, pairs};
@@ -179,6 +179,13 @@ impl State {
             each(&self.queues, async |queue| admin.delete_queue(queue).await).await?;
             each(&self.topics, async |topic| {
                 admin.delete_topic(topic.as_str()).await
+            })
+            .await?;
+        } else if self.row.due_configs.starts_with("share.") {
+            let change = pairs(self.row.due_configs)
+                .fold(QueueChange::default(), |all, (key, value)| all.set(key, value));
+            each(&self.queues, async |queue| {
+                admin.alter_queue(queue, change.clone()).await
             })
             .await?;
         } else if !self.row.due_configs.is_empty() {

@@ -71,6 +71,13 @@ pub const ROWS: &[Row] = &[
         ..EXPIRY
     },
     Row {
+        name: "a new TTL ends half of 3,000,000 messages",
+        due_configs: "share.message.ttl.ms=36000000",
+        end: End::Length(4000),
+        covers: "Retime",
+        ..BACKLOG
+    },
+    Row {
         name: "a TTL on 60 partitions, and a broker that inherits all",
         topics: 1,
         partitions: 60,
