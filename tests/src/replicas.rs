@@ -15,6 +15,12 @@ pub type Replica = Vec<String>;
 
 /// Dumps every replica in a stopped broker's data directory, keyed by topic id and partition.
 pub fn dump(data_dir: &Path) -> Result<BTreeMap<(String, u64), Replica>> {
+    dump_until(data_dir, i64::MAX)
+}
+
+/// Leaves out what coordinators wrote from `until_ms` on. They write by themselves, also between
+/// the stops of two brokers.
+fn dump_until(data_dir: &Path, until_ms: i64) -> Result<BTreeMap<(String, u64), Replica>> {
     let output = Command::new(binary()?)
         .args(["log", "dump"])
         .arg(data_dir)
@@ -37,7 +43,13 @@ pub fn dump(data_dir: &Path) -> Result<BTreeMap<(String, u64), Replica>> {
             .as_u64()
             .context("a batch without a partition")?;
         // A broker that was killed may not have stored the name yet.
-        batch["topic"].take();
+        let is_internal = batch["topic"]
+            .take()
+            .as_str()
+            .is_some_and(|name| name.starts_with("__"));
+        if is_internal && batch["max_timestamp"].as_i64() >= Some(until_ms) {
+            continue;
+        }
         replicas
             .entry((topic, partition))
             .or_default()
@@ -89,14 +101,15 @@ fn verify_with(data_dir: &Path, flags: &[&str]) -> Result<()> {
 /// Fails unless all replicas of each partition are byte-identical. Returns the number of batches
 /// compared.
 pub fn compare(data_dirs: &[&Path]) -> Result<usize> {
-    compare_except(data_dirs, None)
+    compare_except(data_dirs, None, i64::MAX)
 }
 
 /// Like `compare`, but skips the topic `compacted`, because each broker compacts independently.
-pub fn compare_except(data_dirs: &[&Path], compacted: Option<TopicId>) -> Result<usize> {
+/// It also skips what coordinators wrote from `until_ms` on.
+pub fn compare_except(data_dirs: &[&Path], compacted: Option<TopicId>, until_ms: i64) -> Result<usize> {
     let compacted = compacted.map(|topic| topic.to_string());
     let dump = |dir: &&Path| {
-        let mut replicas = dump(dir)?;
+        let mut replicas = dump_until(dir, until_ms)?;
         replicas.retain(|(topic, _), _| compacted.as_ref() != Some(topic));
         Ok(replicas)
     };
@@ -124,10 +137,10 @@ pub fn compare_except(data_dirs: &[&Path], compacted: Option<TopicId>) -> Result
 }
 
 /// Like [`compare_except`], for replicas that have evicted different amounts.
-pub fn compare_tails(data_dirs: &[&Path], compacted: TopicId) -> Result<usize> {
+pub fn compare_tails(data_dirs: &[&Path], compacted: TopicId, until_ms: i64) -> Result<usize> {
     let (mut longest, mut compared) = (BTreeMap::<_, Replica>::new(), 0);
     for dir in data_dirs {
-        let mut replicas = dump(dir)?;
+        let mut replicas = dump_until(dir, until_ms)?;
         replicas.retain(|(topic, _), _| *topic != compacted.to_string());
         for (partition, mut shorter) in replicas {
             let longer = longest.entry(partition.clone()).or_default();

@@ -220,6 +220,8 @@ impl ActiveRun {
     /// Checks P16 for all topics: the logs on disk are intact and byte-identical, except for the
     /// topic that each broker compacts independently.
     async fn compare_replicas(&mut self) -> Result<usize> {
+        // A batch of the last second may not reach the broker that stops first.
+        let until_ms = jiff::Timestamp::now().as_millisecond() - 1000;
         let cluster = self.nemesis.cluster();
         for id in 1..=BROKERS {
             cluster.broker(id).stop().await?;
@@ -229,8 +231,8 @@ impl ActiveRun {
             replicas::verify(dir)?;
         }
         if self.plan.has_bucket {
-            return replicas::compare_tails(&dirs, self.keys.topic);
+            return replicas::compare_tails(&dirs, self.keys.topic, until_ms);
         }
-        replicas::compare_except(&dirs, Some(self.keys.topic))
+        replicas::compare_except(&dirs, Some(self.keys.topic), until_ms)
     }
 }
