@@ -225,6 +225,9 @@ impl AdminApi {
         // Query only the leaders of the partitions on this page.
         let end = first.saturating_add(partitions.len());
         let bounds = self.service.bounds(&topic, first..end).await;
+        // The leaders may have known of a deletion that reached this broker only meanwhile.
+        self.service
+            .describe(caller, &TopicRef::named(topic.name.as_str()))?;
         for (partition, bounds) in partitions.iter_mut().zip(bounds.into_iter().skip(first)) {
             encode::put_bounds(partition, bounds);
         }

@@ -30,11 +30,15 @@ fn id(broker: u32) -> BrokerId {
     BrokerId::new(broker).unwrap()
 }
 
+/// Ends a listener's tasks, and waits for that. They hold the database, and a process that exits
+/// while another thread closes RocksDB crashes.
+fn shut_down(server: Option<tokio::runtime::Runtime>) {
+    std::thread::spawn(move || drop(server)).join().unwrap();
+}
+
 impl Drop for Node {
     fn drop(&mut self) {
-        if let Some(server) = self.server.take() {
-            server.shutdown_background();
-        }
+        shut_down(self.server.take());
     }
 }
 
@@ -153,9 +157,7 @@ impl Group {
 
     async fn stop(&mut self, broker: u32) {
         let mut node = self.nodes.remove(&id(broker)).unwrap();
-        if let Some(server) = node.server.take() {
-            server.shutdown_background();
-        }
+        shut_down(node.server.take());
         node.metadata.shutdown().await;
     }
 

@@ -25,7 +25,7 @@ async fn topics_and_groups_can_be_managed() -> Result<()> {
     shows_a_topic_in_full(&program)?;
     shows_a_group_whose_member_owns_nothing(&program)?;
     completes_names(&program, &cluster)?;
-    prompts_on_terminal(&program)?;
+    prompts_on_terminal(&program).await?;
     deletes_all_that_it_can(&program)?;
     shows_each_brokers_status(&program)?;
     prompt_names_a_topics_queues(&program)?;
@@ -352,7 +352,7 @@ fn on_a_terminal(program: &Program, words: &[&str], answer: &str) -> Result<(Opt
     Ok((ended.code(), seen))
 }
 
-fn prompts_on_terminal(program: &Program) -> Result<()> {
+async fn prompts_on_terminal(program: &Program) -> Result<()> {
     program.ok(&["topic", "create", "doomed", "-p", "1"])?;
     let (code, text) = on_a_terminal(program, &["produce", "doomed"], "a\n\x04")?;
     assert_eq!(code, Some(0), "{text}");
@@ -365,7 +365,10 @@ fn prompts_on_terminal(program: &Program) -> Result<()> {
     program.ok(&["topic", "describe", "doomed"])?;
     let (code, prompt) = on_a_terminal(program, &["topic", "delete", "doomed"], "y")?;
     assert_eq!(code, Some(0), "{prompt}");
-    refused(&program.run(&["topic", "describe", "doomed"])?, 4, &["doomed"])?;
+    wait::until("the deletion to reach the asked broker", READY, async || {
+        refused(&program.run(&["topic", "describe", "doomed"])?, 4, &["doomed"])
+    })
+    .await?;
     let (code, prompt) = on_a_terminal(program, &["group", "delete", "billing"], "no")?;
     assert_eq!(code, Some(1), "{prompt}");
     program.ok(&["group", "describe", "billing"])?;

@@ -7,7 +7,7 @@ use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 use tidelog_tests::cluster::{Cluster, READY, http_get};
 use tidelog_tests::flights;
-use tidelog_tests::program::{Program, stderr};
+use tidelog_tests::program::{Program, refused, stderr};
 use tidelog_tests::wait;
 
 const FLIGHTS: usize = 6_099;
@@ -60,9 +60,10 @@ async fn week_of_flights_round_trips() -> Result<()> {
     measures(&program)?;
     shows_the_cluster(&program, &mut cluster).await?;
     program.ok(&["topic", "delete", "flights"])?;
-    let gone = program.run(&["topic", "describe", "flights"])?;
-    assert_eq!(gone.status.code(), Some(4), "{}", stderr(&gone));
-    Ok(())
+    wait::until("the deletion to reach the asked broker", READY, async || {
+        refused(&program.run(&["topic", "describe", "flights"])?, 4, &["flights"])
+    })
+    .await
 }
 
 fn describes_the_topic(program: &Program) -> Result<()> {
@@ -359,7 +360,7 @@ fn alters_the_topic(program: &Program) -> Result<()> {
     ])?;
 
     let refused = |words: &[&str], code, fragments: &[&str]| {
-        tidelog_tests::program::refused(&program.run(&[&alter[..], words].concat())?, code, fragments)
+        refused(&program.run(&[&alter[..], words].concat())?, code, fragments)
     };
     refused(
         &["--config", "retention.ms=-5"],

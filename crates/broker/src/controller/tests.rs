@@ -51,11 +51,15 @@ struct Broker {
     _folder: TempDir,
 }
 
+/// Ends a listener's tasks, and waits for that. They hold the database, and a process that exits
+/// while another thread closes RocksDB crashes.
+fn shut_down(server: Option<Runtime>) {
+    std::thread::spawn(move || drop(server)).join().unwrap();
+}
+
 impl Drop for Broker {
     fn drop(&mut self) {
-        if let Some(server) = self.server.take() {
-            server.shutdown_background();
-        }
+        shut_down(self.server.take());
     }
 }
 
@@ -193,9 +197,7 @@ impl Cluster {
     /// Stops a broker abruptly, like `kill -9`.
     async fn kill(&mut self, broker: u32) {
         let mut dead = self.brokers.remove(&id(broker)).unwrap();
-        if let Some(server) = dead.server.take() {
-            server.shutdown_background();
-        }
+        shut_down(dead.server.take());
         dead.registration.stop.cancel();
         dead.controller.shutdown().await;
         dead.metadata.shutdown().await;
@@ -302,7 +304,7 @@ async fn unreachable_broker_loses_session_and_learns_why() {
     // Stop only the broker's peer listener. The broker can still connect to the others and send
     // heartbeats.
     let server = cluster.brokers.get_mut(&id(deaf)).unwrap().server.take();
-    server.unwrap().shutdown_background();
+    shut_down(server);
     cluster
         .image(leader, "the deaf is fenced", |image| !image.is_unfenced(id(deaf)))
         .await;

@@ -69,7 +69,7 @@ async fn unreachable_node_is_not_elected_but_learns_leader() {
     let (mut group, leader, term) = led().await;
     let deaf = group.follower_of(leader);
     let server = group.nodes.get_mut(&id(deaf)).unwrap().server.take();
-    server.unwrap().shutdown_background();
+    shut_down(server);
     group.node(leader).abdicate("a test wants it to");
     let mut leaders = group.node(deaf).leader_watch();
     let next = leaders.wait_for(|known| known.is_some_and(|known| known.term > term));
