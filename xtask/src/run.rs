@@ -71,7 +71,7 @@ pub(crate) struct MeasureArgs {
     /// The measurement to run: footprint | throughput | kafka | librdkafka | transactions |
     /// failover | kills | queue | backlog | routing | overtake | rebalance | storm | groups |
     /// partitions | offsets | snapshots | retention | purge | turnover | erasure | compaction |
-    /// week | crowd | states | librdkafka-latency | amqp
+    /// week | crowd | states | librdkafka-latency | amqp | shapes
     what: String,
     /// Passed on, e.g. --seconds 60
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
@@ -164,10 +164,13 @@ pub(crate) fn measure(args: &MeasureArgs) -> Result<()> {
         prerequisites::for_judges()?;
         prerequisites::for_slow_links()?;
     }
+    if args.rest.iter().any(|flag| flag == "--cloud") {
+        prerequisites::for_slow_links()?;
+    }
     if args.what == "transactions" || args.what == "amqp" {
         prerequisites::for_java()?;
     }
-    if args.what == "queue" || args.what == "peers" {
+    if ["queue", "peers", "shapes"].contains(&args.what.as_str()) {
         prerequisites::for_java()?;
         prerequisites::for_go()?;
     }

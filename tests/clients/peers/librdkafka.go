@@ -6,10 +6,10 @@ import (
 	"github.com/confluentinc/confluent-kafka-go/v2/kafka"
 )
 
-// The bootstrap addresses. The topics exist, with one partition each.
+// The bootstrap addresses. The topics exist.
 type librdkafka string
 
-func (servers librdkafka) sender(topic string, isFlood bool, acknowledged func()) (func([]byte), error) {
+func (servers librdkafka) producer(lingerMs int, acknowledged func()) (*kafka.Producer, error) {
 	settings := kafka.ConfigMap{
 		"bootstrap.servers":         string(servers),
 		"enable.idempotence":        true,
@@ -18,9 +18,7 @@ func (servers librdkafka) sender(topic string, isFlood bool, acknowledged func()
 		"go.events.channel.size":    10_000,
 		"go.produce.channel.size":   1,
 		"log_level":                 3,
-	}
-	if !isFlood {
-		settings["linger.ms"] = 0
+		"linger.ms":                 lingerMs,
 	}
 	producer, err := kafka.NewProducer(&settings)
 	if err != nil {
@@ -34,22 +32,43 @@ func (servers librdkafka) sender(topic string, isFlood bool, acknowledged func()
 			}
 		}
 	}()
-	return func(value []byte) {
-		check(producer.Produce(&kafka.Message{TopicPartition: kafka.TopicPartition{Topic: &topic}, Value: value}, nil))
-	}, nil
+	return producer, nil
 }
 
-func (servers librdkafka) consume(topic string, delivered func()) error {
+func (servers librdkafka) sender(topic string, isFlood bool, acknowledged func()) (func([]byte), error) {
+	lingerMs := 0
+	if isFlood {
+		lingerMs = 5
+	}
+	producer, err := servers.producer(lingerMs, acknowledged)
+	return func(value []byte) {
+		check(producer.Produce(&kafka.Message{TopicPartition: kafka.TopicPartition{Topic: &topic}, Value: value}, nil))
+	}, err
+}
+
+func (servers librdkafka) consumer(topic string, partitions int, from kafka.Offset, reportsEnds bool) (*kafka.Consumer, error) {
 	consumer, err := kafka.NewConsumer(&kafka.ConfigMap{
 		"bootstrap.servers":    string(servers),
 		"group.id":             "unused",
 		"enable.auto.commit":   false,
 		"socket.nagle.disable": true,
+		"enable.partition.eof": reportsEnds,
+		// By default a consumer with a full queue rests for a second.
+		"fetch.queue.backoff.ms": 10,
 	})
 	if err != nil {
-		return err
+		return nil, err
 	}
-	if err := consumer.Assign([]kafka.TopicPartition{{Topic: &topic, Offset: kafka.OffsetBeginning}}); err != nil {
+	all := make([]kafka.TopicPartition, partitions)
+	for index := range all {
+		all[index] = kafka.TopicPartition{Topic: &topic, Partition: int32(index), Offset: from}
+	}
+	return consumer, consumer.Assign(all)
+}
+
+func (servers librdkafka) consume(topic string, delivered func()) error {
+	consumer, err := servers.consumer(topic, 1, kafka.OffsetBeginning, false)
+	if err != nil {
 		return err
 	}
 	go func() {

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 )
 
@@ -69,11 +68,7 @@ func paced(target client, name string, duration time.Duration) result {
 
 	began, sent := time.Now(), make([]time.Time, count)
 	for number := range sent {
-		// The runtime's timers are too coarse for this.
-		for due := began.Add(time.Duration(number) * pace); time.Now().Before(due); {
-			pause := syscall.NsecToTimespec(int64(time.Until(due)))
-			_ = syscall.Nanosleep(&pause, nil)
-		}
+		sleepUntil(began.Add(time.Duration(number) * pace))
 		sent[number] = time.Now()
 		send(value)
 	}

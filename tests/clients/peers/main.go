@@ -5,7 +5,8 @@
 //
 // With a window, each sender keeps that many records in flight. Without one, a sender writes 1,000
 // records a second, and a consumer reads them. The program prints a line when it has connected,
-// waits for a line, and prints its result as JSON.
+// waits for a line, and prints its result as JSON. With --partitions, it makes the keyed loads of
+// `cargo xtask measure shapes`.
 package main
 
 import (
@@ -43,9 +44,11 @@ func main() {
 	flag.Parse()
 	log.SetFlags(0)
 
-	target, duration := connect(*name, strings.Split(*servers, ",")), time.Duration(*seconds)*time.Second
+	duration := time.Duration(*seconds) * time.Second
 	var figures result
-	if *window == 0 {
+	if *partitions > 0 {
+		figures = keyed(librdkafka(*servers), *prefix, *senders, *window, duration)
+	} else if target := connect(*name, strings.Split(*servers, ",")); *window == 0 {
 		figures = paced(target, *prefix+"-0", duration)
 	} else {
 		figures = saturate(target, *prefix, *senders, *window, duration)

@@ -109,6 +109,24 @@ pub(crate) fn small_sync_ms() -> Result<f64> {
     ))
 }
 
+/// Overwrites and syncs 4 KiB at this pace. Returns the milliseconds from each due time to the end
+/// of the next sync, so that a stall counts as it does for paced records.
+pub(crate) fn paced_syncs_ms(pace: Duration, time: Duration) -> Result<Vec<f64>> {
+    let (file, block) = (tempfile::tempfile()?, payload(BLOCK_BYTES));
+    let (began, mut due, mut took) = (Instant::now(), Duration::ZERO, Vec::new());
+    while due < time {
+        std::thread::sleep(due.saturating_sub(began.elapsed()));
+        let written = began.elapsed();
+        file.write_all_at(&block, 0)?;
+        file.sync_data()?;
+        while due <= written {
+            took.push(1000.0 * began.elapsed().saturating_sub(due).as_secs_f64());
+            due += pace;
+        }
+    }
+    Ok(took)
+}
+
 /// Writes and syncs 1 MiB at a time at this rate, which is the least that a durable copy must do.
 /// Returns the file, because freeing it disturbs syncs too.
 pub(crate) fn write_paced(rate_mib: u64, time: Duration) -> Result<File> {

@@ -21,6 +21,7 @@ mod process;
 mod queue;
 mod schemas;
 mod security;
+mod shapes;
 mod sick;
 mod space;
 mod states;
@@ -107,6 +108,9 @@ enum Measurement {
     /// Tidelog compared with Apache Kafka: throughput by client, latency, CPU, memory, bytes
     /// written
     Kafka(kafka::Options),
+    /// Keyed records over many partitions, readers of quiet partitions, and a lone record's tail,
+    /// compared with Apache Kafka
+    Shapes(shapes::Options),
     /// Small transactions a second, compared with Apache Kafka
     Transactions(kafka::transactions::Options),
     /// A flood of Avro records, with and without the topic's check
@@ -299,6 +303,7 @@ async fn run() -> Result<()> {
         } => partitions::measure(partitions, idle_seconds).await,
         Measurement::Growth(options) => growth::measure(&options).await,
         Measurement::Kills(options) => kills::measure(&options).await,
+        Measurement::Shapes(options) => shapes::measure(&options).await,
         Measurement::Sick(options) => sick::measure(&options).await,
         Measurement::Steady(options) => steady::measure(&options).await,
         Measurement::Security => security::measure().await,

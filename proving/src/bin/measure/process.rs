@@ -1,5 +1,6 @@
 //! CPU time and memory of processes, as the kernel counts them.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -68,8 +69,26 @@ pub(crate) fn reset_peak(pid: u32) -> Result<()> {
     Ok(std::fs::write(format!("/proc/{pid}/clear_refs"), "5")?)
 }
 
+/// Returns the CPU time of the processes' living threads, by their names.
+pub(crate) fn cpu_by_thread(pids: &[u32]) -> Result<BTreeMap<String, Duration>> {
+    let mut times = BTreeMap::<String, Duration>::new();
+    for pid in pids {
+        for thread in std::fs::read_dir(format!("/proc/{pid}/task"))? {
+            let folder = thread?.path();
+            let read = |file| std::fs::read_to_string(folder.join(file));
+            if let (Ok(name), Ok(stat)) = (read("comm"), read("stat")) {
+                *times.entry(name.trim().to_owned()).or_default() += cpu_time_in(&stat)?;
+            }
+        }
+    }
+    Ok(times)
+}
+
 fn cpu_time_of(pid: u32) -> Result<Duration> {
-    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat"))?;
+    cpu_time_in(&std::fs::read_to_string(format!("/proc/{pid}/stat"))?)
+}
+
+fn cpu_time_in(stat: &str) -> Result<Duration> {
     // The second field is the process name, which is in parentheses and may contain anything. After
     // it, user time is the 12th field and system time the 13th.
     let (_, rest) = stat.rsplit_once(')').context("no name in stat")?;

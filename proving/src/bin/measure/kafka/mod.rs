@@ -1,7 +1,7 @@
 //! Compares Tidelog with Apache Kafka: three brokers each, three replicas, `acks=all`, the same
 //! clients and records. The systems run alternately on one machine, each on a fresh cluster.
 
-mod probe;
+pub(crate) mod probe;
 pub(crate) mod system;
 pub(crate) mod transactions;
 

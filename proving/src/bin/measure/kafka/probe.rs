@@ -22,7 +22,7 @@ const MAX_BATCH_RECORDS: u32 = 900;
 /// Sends 1,000 records a second to a topic's first partition, one request at a time with all
 /// records that are due. Returns each record's latency from its due time to its acknowledgement, in
 /// milliseconds.
-pub(super) async fn run(bootstrap: &str, topic: &str, time: Duration) -> Result<Vec<f64>> {
+pub(crate) async fn run(bootstrap: &str, topic: &str, time: Duration) -> Result<Vec<f64>> {
     let any = bootstrap.split(',').next().context("a broker")?;
     let mut leader = KafkaClient::connect(&leaders(any, topic).await?[0]).await?;
     let value = payload(RECORD_BYTES as usize);

@@ -4,7 +4,11 @@ use std::path::Path;
 
 use anyhow::{Result, ensure};
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use kafka_protocol::messages::{CreateTopicsRequest, TopicName};
+use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use kafka_protocol::messages::{
+    CreateTopicsRequest, IncrementalAlterConfigsRequest, ListOffsetsRequest, TopicName,
+};
 use tidelog_proving::apache::{ApacheKafka, Options};
 use tidelog_tests::cluster::{Cluster, READY};
 use tidelog_tests::kafka::java::ClassPath;
@@ -14,7 +18,7 @@ use tidelog_tests::wait;
 use super::probe;
 use crate::process;
 
-pub(super) const REPLICAS: u32 = 3;
+pub(crate) const REPLICAS: u32 = 3;
 /// Heap and collector as `kafka-server-start.sh` sets them.
 pub(crate) const JVM: &[&str] = &[
     "-Xmx1G",
@@ -92,6 +96,55 @@ impl System {
             Self::Tidelog(cluster) => process::pids(cluster),
             Self::Kafka(kafka) => kafka.pids(),
         }
+    }
+
+    /// Returns the number of records that were ever written to a topic.
+    pub(crate) async fn record_count(&self, name: &str) -> Result<u64> {
+        let mut count = 0;
+        for broker in self.bootstrap()?.split(',') {
+            let led = (0..)
+                .zip(probe::leaders(broker, name).await?)
+                .filter(|(_, leader)| leader == broker);
+            let ends = led.map(|(index, _)| {
+                ListOffsetsPartition::default()
+                    .with_partition_index(index)
+                    .with_timestamp(-1)
+            });
+            let topic = ListOffsetsTopic::default()
+                .with_name(TopicName(name.to_owned().into()))
+                .with_partitions(ends.collect());
+            let request = ListOffsetsRequest::default()
+                .with_replica_id((-1).into())
+                .with_topics(vec![topic]);
+            let answer = KafkaClient::connect(broker).await?.call(5, &request).await?;
+            for end in answer.topics.iter().flat_map(|topic| &topic.partitions) {
+                ensure!(end.error_code == 0, "{end:?}");
+                count += u64::try_from(end.offset)?;
+            }
+        }
+        Ok(count)
+    }
+
+    pub(crate) async fn alter_topic(&self, name: &str, configs: &[(&'static str, u32)]) -> Result<()> {
+        const TOPIC: i8 = 2;
+        let configs = configs.iter().map(|&(key, value)| {
+            AlterableConfig::default()
+                .with_name(key.into())
+                .with_value(Some(value.to_string().into()))
+        });
+        let topic = AlterConfigsResource::default()
+            .with_resource_type(TOPIC)
+            .with_resource_name(name.to_owned().into())
+            .with_configs(configs.collect());
+        let request = IncrementalAlterConfigsRequest::default().with_resources(vec![topic]);
+        let bootstrap = self.bootstrap()?;
+        let broker = bootstrap.split(',').next().unwrap_or_default();
+        let answer = KafkaClient::connect(broker).await?.call(1, &request).await?;
+        ensure!(
+            answer.responses.iter().all(|topic| topic.error_code == 0),
+            "{answer:?}"
+        );
+        Ok(())
     }
 
     /// Creates a topic, and returns once every broker reports a leader for each partition.

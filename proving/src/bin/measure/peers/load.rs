@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines};
 use tokio::process::{Child, ChildStdout, Command};
 
-pub(super) const RECORD_BYTES: usize = 1024;
+pub(crate) const RECORD_BYTES: usize = 1024;
 /// Time after which a program that prints nothing has failed.
 const TIMEOUT: Duration = Duration::from_mins(5);
 
@@ -16,48 +16,48 @@ const TIMEOUT: Duration = Duration::from_mins(5);
 #[derive(Clone, Copy, clap::Args)]
 pub(crate) struct Load {
     #[arg(long)]
-    pub(super) senders: usize,
+    pub(crate) senders: usize,
     /// The records that each has in flight. With 0, it sends 1,000 a second, to a consumer.
     #[arg(long)]
-    pub(super) window: usize,
+    pub(crate) window: usize,
 }
 
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct Figures {
-    pub(super) records: u64,
+pub(crate) struct Figures {
+    pub(crate) records: u64,
     /// For a paced load, each record's time from its send to its acknowledgement.
-    pub(super) acknowledged_ms: Vec<f64>,
+    pub(crate) acknowledged_ms: Vec<f64>,
     /// Its time until a consumer has it.
-    pub(super) delivered_ms: Vec<f64>,
+    pub(crate) delivered_ms: Vec<f64>,
 }
 
 /// A program that has connected, and waits for its start.
-pub(super) struct PreparedLoad {
+pub(crate) struct PreparedLoad {
     child: Child,
     lines: Lines<BufReader<ChildStdout>>,
 }
 
 impl Load {
-    pub(super) const MANY: Self = Self {
+    pub(crate) const MANY: Self = Self {
         senders: 32,
         window: 3,
     };
-    pub(super) const PACED: Self = Self {
+    pub(crate) const PACED: Self = Self {
         senders: 1,
         window: 0,
     };
-    pub(super) const FLOOD: Self = Self {
+    pub(crate) const FLOOD: Self = Self {
         senders: 1,
         window: 4096,
     };
 
     /// Returns the names of the senders' logs.
-    pub(super) fn logs(self, prefix: &str) -> impl Iterator<Item = String> {
+    pub(crate) fn logs(self, prefix: &str) -> impl Iterator<Item = String> {
         (0..self.senders).map(move |index| format!("{prefix}-{index}"))
     }
 
-    pub(super) async fn prepare(
+    pub(crate) async fn prepare(
         self,
         mut program: Command,
         prefix: &str,
@@ -83,7 +83,7 @@ impl Load {
 }
 
 impl PreparedLoad {
-    pub(super) async fn run(mut self) -> Result<Figures> {
+    pub(crate) async fn run(mut self) -> Result<Figures> {
         let input = self
             .child
             .stdin

@@ -6,7 +6,7 @@
 //! - `own_client`: the load program for Tidelog's client. The others are in `tests/clients/peers`
 
 mod contender;
-mod load;
+pub(crate) mod load;
 pub(crate) mod own_client;
 
 use std::path::PathBuf;

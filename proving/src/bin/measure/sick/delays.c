@@ -1,4 +1,5 @@
 /* Delays syncs and packets in the kernel, so that programs in any language get the same fault.
+ * The compiler must define the delays SYNC_US and PACKET_US, each below a second.
  *
  *   delays PROGRAM ARGUMENTS...
  *     Becomes the program, with its process id as its group id, by which a firewall rule finds its
@@ -29,36 +30,36 @@
 #include <time.h>
 #include <unistd.h>
 
-#define DELAY_MS 100
 #define MAX_HELD 65536
 
 /* The syncs or packets that wait, in a ring. */
-static struct { uint64_t id; int64_t due_ms; } held[MAX_HELD];
+static struct { uint64_t id; int64_t due_us; } held[MAX_HELD];
 static size_t first, end;
 /* The descriptor at which the kernel reports them. */
 static int source;
 static uint16_t queue;
 static char switch_path[PATH_MAX];
 
-static int64_t now_ms(void) {
+static int64_t now_us(void) {
     struct timespec now;
     clock_gettime(CLOCK_MONOTONIC, &now);
-    return now.tv_sec * 1000 + now.tv_nsec / 1000000;
+    return now.tv_sec * 1000000 + now.tv_nsec / 1000;
 }
 
-static void hold(uint64_t id) {
+static void hold(uint64_t id, int delay_us) {
     if (end - first == MAX_HELD) errx(1, "too many syncs or packets wait");
     held[end % MAX_HELD].id = id;
-    held[end++ % MAX_HELD].due_ms = now_ms() + DELAY_MS;
+    held[end++ % MAX_HELD].due_us = now_us() + delay_us;
 }
 
 static _Noreturn void serve(void (*receive)(void), void (*release)(uint64_t)) {
     prctl(PR_SET_PDEATHSIG, SIGKILL);
     for (;;) {
-        int64_t now = now_ms();
-        while (first < end && held[first % MAX_HELD].due_ms <= now) release(held[first++ % MAX_HELD].id);
+        int64_t now = now_us();
+        while (first < end && held[first % MAX_HELD].due_us <= now) release(held[first++ % MAX_HELD].id);
         struct pollfd ready = {source, POLLIN, 0};
-        if (poll(&ready, 1, first < end ? held[first % MAX_HELD].due_ms - now : -1) > 0) receive();
+        struct timespec wait = {0, 1000 * (held[first % MAX_HELD].due_us - now)};
+        if (ppoll(&ready, 1, first < end ? &wait : NULL, NULL) > 0) receive();
     }
 }
 
@@ -78,7 +79,7 @@ static void receive_sync(void) {
     }
     if (write(file, ".", 1) < 0) err(1, "counting a sync");
     close(file);
-    hold(call.id);
+    hold(call.id, SYNC_US);
 }
 
 #define REPORT(call) \
@@ -129,7 +130,7 @@ static void receive_packet(void) {
     if (message.head.nlmsg_type == NLMSG_ERROR && !memcmp(&message.target, &(int){-ENOENT}, sizeof(int))) return;
     if (message.head.nlmsg_type == NLMSG_ERROR || message.attribute.nla_type != NFQA_PACKET_HDR)
         errx(1, "the packet queue sent an error or an unknown message");
-    hold(message.id);
+    hold(message.id, PACKET_US);
 }
 
 int main(int count, char **words) {

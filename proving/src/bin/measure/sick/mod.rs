@@ -2,16 +2,14 @@
 
 mod brokers;
 mod bystanders;
-mod fault;
+pub(crate) mod fault;
 mod load;
 mod rows;
 
-use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use clap::ValueEnum;
 use futures::future::try_join_all;
 use tidelog_proving::others::programs;
@@ -20,7 +18,7 @@ use tidelog_tests::wait;
 use tokio::time::{Instant, sleep};
 
 use brokers::{BROKERS, Brokers, RECOVERY, System};
-use fault::{Fault, Site};
+use fault::{DELAY, Fault, Site};
 use load::{LATE, LOGS, Load, Tally};
 use rows::{Case, Row};
 
@@ -67,12 +65,15 @@ pub(crate) async fn measure(options: &Options) -> Result<()> {
         return bystanders.await;
     }
     let Some(load_program) = &options.load_program else {
-        return enter_namespace(&systems).await;
+        for system in systems {
+            system.install().await?;
+        }
+        return fault::enter_namespace(&programs::build_load("sick").await?);
     };
     let run = Run {
         options,
         load_program,
-        site: Site::prepare().await?,
+        site: Site::prepare(DELAY, DELAY).await?,
     };
     println!(
         "{} s a case; a record is late after {LATE:?}\n\n{}",
@@ -95,30 +96,11 @@ pub(crate) async fn measure(options: &Options) -> Result<()> {
     Ok(())
 }
 
-fn chosen<T: ValueEnum + PartialEq>(only: &[T]) -> Vec<T> {
+pub(crate) fn chosen<T: ValueEnum + PartialEq>(only: &[T]) -> Vec<T> {
     let all = T::value_variants().iter();
     all.filter(|one| only.is_empty() || only.contains(one))
         .cloned()
         .collect()
-}
-
-/// Installs all programs while there is a network, and starts this one again without it.
-async fn enter_namespace(systems: &[System]) -> Result<()> {
-    ensure!(
-        rustix::process::geteuid().is_root(),
-        "this measurement makes a network namespace; run it as root"
-    );
-    for system in systems {
-        system.install().await?;
-    }
-    let error = Command::new("unshare")
-        .arg("--net")
-        .arg(std::env::current_exe()?)
-        .args(std::env::args_os().skip(1))
-        .arg("--load-program")
-        .arg(programs::build_load("sick").await?)
-        .exec();
-    Err(error).context("starting unshare")
 }
 
 impl Run<'_> {
