@@ -1,9 +1,10 @@
 //! In-memory cache of recent batches, for tailing consumers and followers.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use rustc_hash::FxHashMap;
 use tidelog_log::{BatchToAppend, ReadBatches};
 use tidelog_types::{LocalPartition, Offset};
 
@@ -22,7 +23,7 @@ pub(crate) struct TailCache {
 
 #[derive(Default)]
 struct Inner {
-    partitions: HashMap<LocalPartition, VecDeque<Entry>>,
+    partitions: FxHashMap<LocalPartition, VecDeque<Entry>>,
     /// The eviction order: a (partition, entry number) pair for each inserted batch, oldest first.
     /// Eviction skips pairs whose entry has already been removed.
     order: VecDeque<(LocalPartition, u64)>,

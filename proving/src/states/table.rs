@@ -57,7 +57,7 @@ const DECLARED: Row = Row {
 
 pub const ROWS: &[Row] = &[
     Row {
-        covers: "Scan Grant store-write store-sync service/queues/rates.rs service/load.rs",
+        covers: "Scan Grant store-write store-sync store-index service/queues/rates.rs service/load.rs",
         ..BACKLOG
     },
     Row {

@@ -1,9 +1,9 @@
 //! Forwards the store's reports to partitions.
 
-use std::collections::HashMap;
 use std::sync::{Arc, OnceLock, Weak};
 
 use parking_lot::RwLock;
+use rustc_hash::FxHashMap;
 use tidelog_log::{Progress, StoreError, StoreListener};
 use tidelog_types::LocalPartition;
 use tidelog_types::advice::{Explanation, HasAdvice};
@@ -16,7 +16,7 @@ use super::partition::Partition;
 /// owns this listener, so the listener holds only weak references to them.
 #[derive(Default)]
 pub struct StoreEvents {
-    by_local: RwLock<HashMap<LocalPartition, Weak<Partition>>>,
+    by_local: RwLock<FxHashMap<LocalPartition, Weak<Partition>>>,
     /// Notified once if the store fails. Set by the single manager that uses this listener.
     hooks: OnceLock<Weak<dyn Hooks>>,
     failed: OnceLock<StoreError>,

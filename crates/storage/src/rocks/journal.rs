@@ -40,7 +40,7 @@ use super::waits::DiskWaits;
 /// quiet partitions.
 const MAX_PENDING_BYTES: u64 = 12 * 1024 * 1024;
 
-/// The writer applies frames once they have this size or number. Together they cost RocksDB a
+/// Frames are applied once they have this size or number. Together they cost RocksDB a
 /// fraction, because their keys are inserted in order, and repeated ones once.
 const APPLY_BYTES: u64 = 256 * 1024;
 const APPLY_FRAMES: usize = 256;
@@ -128,16 +128,14 @@ impl Journal {
         self.syncer.sync().map_err(|error| io_failed("a sync", &error))
     }
 
-    /// Applies the durable frames to the index, unless they are few, or another thread is writing
-    /// to the index. Blocks only if the pending frames exceed `MAX_PENDING_BYTES`.
+    /// True if enough frames are pending to apply them.
+    pub(crate) fn is_due(&self) -> bool {
+        let pending = self.pending.lock();
+        pending.bytes >= APPLY_BYTES || pending.frames.len() >= APPLY_FRAMES
+    }
+
+    /// Blocks while the pending frames exceed `MAX_PENDING_BYTES`.
     pub(crate) fn keep_up(&self, db: &Db) -> Result<(), StoreError> {
-        let is_due = {
-            let pending = self.pending.lock();
-            pending.bytes >= APPLY_BYTES || pending.frames.len() >= APPLY_FRAMES
-        };
-        if is_due && let Some(applying) = self.applying.try_lock() {
-            self.apply_durable(db, &applying)?;
-        }
         loop {
             let pending = self.pending.lock();
             let oldest = pending.frames.front().map(|frame| frame.at.frame);
@@ -190,10 +188,20 @@ impl Journal {
     fn apply_up_to(&self, db: &Db, frame: u64) -> Result<(), StoreError> {
         let synced = self.syncer.sync_to(frame);
         synced.map_err(|error| io_failed("a sync", &error))?;
-        self.apply_durable(db, &self.applying.lock())
+        let applying = self.applying.lock();
+        let oldest = self.pending.lock().frames.front().map(|oldest| oldest.at.frame);
+        if oldest.is_some_and(|oldest| oldest <= frame) {
+            self.apply(db, &applying)
+        } else {
+            Ok(())
+        }
     }
 
-    fn apply_durable(&self, db: &Db, _applying: &MutexGuard<'_, ()>) -> Result<(), StoreError> {
+    pub(crate) fn apply_durable(&self, db: &Db) -> Result<(), StoreError> {
+        self.apply(db, &self.applying.lock())
+    }
+
+    fn apply(&self, db: &Db, _applying: &MutexGuard<'_, ()>) -> Result<(), StoreError> {
         let durable = if mutant::is_on(Mutant::IndexBeforeSync) {
             u64::MAX
         } else {

@@ -44,6 +44,7 @@ mod freeing;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzz;
 mod health;
+mod index_thread;
 mod integrity;
 mod journal;
 mod keys;
@@ -69,6 +70,7 @@ mod sync_times;
 mod tails;
 #[cfg(test)]
 mod tests;
+mod threads;
 mod times;
 mod upkeep;
 mod waits;
@@ -77,7 +79,6 @@ mod writer;
 use std::fs::File;
 use std::path::Path;
 use std::sync::Arc;
-use std::thread::JoinHandle;
 
 use parking_lot::Mutex;
 use rocksdb::DB;
@@ -105,30 +106,29 @@ pub use waits::{DiskWaits, Wait, WaitGuard};
 use self::ballast::Ballast;
 use self::blobs::BlobGc;
 use self::changes::Changes;
-use self::cleaner::Cleaner;
 use self::cleaner_signal::CleanerSignal;
 use self::codec::DirectoryIdentity;
 use self::damage::DamageList;
 use self::db::{Db, Family};
-use self::deleted_ranges::DeletedRanges;
 use self::directory::Layout;
 use self::disk_space::{DataDisk, filesystem};
 use self::engine::Engine;
 use self::erasures::Erasures;
 use self::freeing::GradualDeleter;
 use self::health::Health;
+use self::index_thread::IndexSignal;
 use self::journal::{Journal, io_failed};
 use self::keys::{FORMAT_LOG_FILES, MetaKind};
 use self::log_files::FileReader;
 use self::options::Budget;
 use self::queue::{Command, Queue};
-use self::reclaim::Reclaimer;
 use self::reclaim_queue::ReclaimQueue;
 use self::recovery::RecoveredLogs;
 use self::shared::SharedState;
 use self::stop_signal::StopSignal;
 use self::sync_thread::Tickets;
 use self::tails::Bounds;
+use self::threads::{ReclaimGuard, Threads};
 use self::writer::Writer;
 use crate::cache::TailCache;
 
@@ -146,33 +146,6 @@ pub struct RocksStore {
     threads: Mutex<Option<Threads>>,
     /// Keeps other processes out of the directory. Dropped after the database.
     _lock: File,
-}
-
-struct Threads {
-    writer: JoinHandle<()>,
-    syncer: JoinHandle<()>,
-    upkeep: JoinHandle<SyncMark>,
-    reclaim: JoinHandle<()>,
-    eraser: JoinHandle<()>,
-    cleaner: JoinHandle<()>,
-    freeing: JoinHandle<()>,
-}
-
-/// Stops the reclaim and eraser threads on drop, aborting any running compaction. Drop it only when
-/// the database has no more work to do.
-struct ReclaimGuard<'a> {
-    shared: &'a SharedState,
-    threads: Vec<JoinHandle<()>>,
-}
-
-impl Drop for ReclaimGuard<'_> {
-    fn drop(&mut self) {
-        // After this, RocksDB accepts no flush and starts no background work.
-        self.shared.engine.db.inner.cancel_all_background_work(false);
-        for thread in self.threads.drain(..) {
-            join(&self.shared.health, thread);
-        }
-    }
 }
 
 impl RocksStore {
@@ -239,6 +212,7 @@ impl RocksStore {
             tickets,
             tails,
             cache: TailCache::new(budget.tail_cache),
+            indexing: IndexSignal::default(),
             upkeep: StopSignal::default(),
             to_reclaim: ReclaimQueue::default(),
             cleaning: CleanerSignal::new(budget.wals),
@@ -255,7 +229,7 @@ impl RocksStore {
         }
         let writer = Writer::new(Arc::clone(&shared), logs, next_local);
         let collection = BlobGc::new(budget.records_memtable as u64);
-        let threads = spawn(&shared, writer, mark, &options, (ballast, collection, freeing))
+        let threads = threads::spawn(&shared, writer, mark, &options, (ballast, collection, freeing))
             .map_err(|error| layout.io("starting threads", error))?;
         Ok(Arc::new(Self {
             shared,
@@ -387,27 +361,9 @@ impl RocksStore {
         marked.map_err(|error| io_failed("writing the sync checkpoint file `mark`", &error))
     }
 
-    /// Stops the threads once all queued commands are written and synced. Returns the sync mark for
-    /// its final update, and a guard for the threads that may still be compacting. They stop when
-    /// the guard is dropped.
     fn stop(&self) -> Option<(Option<SyncMark>, ReclaimGuard<'_>)> {
         let threads = self.threads.lock().take()?;
-        let health = &self.shared.health;
-        self.shared.upkeep.stop();
-        self.shared.to_reclaim.stop();
-        self.shared.cleaning.stop();
-        self.shared.erasures.stop();
-        self.shared.queue.close();
-        join(health, threads.writer);
-        join(health, threads.syncer);
-        let mark = join(health, threads.upkeep);
-        join(health, threads.cleaner);
-        join(health, threads.freeing);
-        let reclaiming = ReclaimGuard {
-            shared: &self.shared,
-            threads: vec![threads.reclaim, threads.eraser],
-        };
-        Some((mark, reclaiming))
+        Some(threads.stop(&self.shared))
     }
 
     /// Reads batches from the disk. The RocksDB index may lack the newest batches, and is brought
@@ -504,86 +460,6 @@ fn plan_space(
     ballast.release(disk.free_bytes, needed_bytes);
     ballast.release_files(disk.free_files);
     Ok((budget, ballast))
-}
-
-/// Joins a thread, unless it is the current thread. A listener may drop the last handle on one of
-/// the store's threads, which then exits by itself.
-fn join<T>(health: &Health, thread: JoinHandle<T>) -> Option<T> {
-    if thread.thread().id() == std::thread::current().id() {
-        return None;
-    }
-    let ended = thread.join();
-    if ended.is_err() {
-        health.poison(panicked());
-    }
-    ended.ok()
-}
-
-fn panicked() -> StoreError {
-    StoreError::Bug {
-        partition: None,
-        what: "a storage thread panicked".to_owned(),
-    }
-}
-
-/// Held by every thread of the store. A panic poisons the store like a failed write: the other
-/// threads stop, every waiting caller gets an error, and the listener is notified.
-struct PanicGuard(Arc<SharedState>);
-
-impl Drop for PanicGuard {
-    fn drop(&mut self) {
-        if std::thread::panicking() {
-            self.0.health.poison(panicked());
-            self.0.queue.abandon();
-            self.0.tickets.close();
-            self.0.cleaning.stop();
-        }
-    }
-}
-
-fn spawn(
-    shared: &Arc<SharedState>,
-    writer: Writer,
-    mark: SyncMark,
-    options: &RocksOptions,
-    (ballast, collection, freeing): (Ballast, BlobGc, GradualDeleter),
-) -> std::io::Result<Threads> {
-    fn guarded<T: Send + 'static>(
-        shared: &Arc<SharedState>,
-        name: &str,
-        run: impl FnOnce(&SharedState) -> T + Send + 'static,
-    ) -> std::io::Result<JoinHandle<T>> {
-        let guard = PanicGuard(Arc::clone(shared));
-        let thread = std::thread::Builder::new().name(name.to_owned());
-        thread.spawn(move || {
-            let guard = guard;
-            run(&guard.0)
-        })
-    }
-    let reclaimer = Reclaimer {
-        interval: options.reclaim_interval,
-        ballast: options.keeps_ballast.then_some(ballast),
-        collection,
-        deleted_ranges: DeletedRanges::default(),
-    };
-    let erase_interval = options.erase_interval;
-    Ok(Threads {
-        writer: guarded(shared, "store-write", move |_| writer.run())?,
-        syncer: guarded(shared, "store-sync", |shared| {
-            sync_thread::run(&shared.tickets, &shared.engine, &shared.health);
-        })?,
-        upkeep: guarded(shared, "store-upkeep", move |shared| upkeep::run(shared, mark))?,
-        reclaim: guarded(shared, "store-reclaim", move |shared| reclaimer.run(shared))?,
-        eraser: guarded(shared, "store-erase", move |shared| {
-            eraser::run(shared, erase_interval);
-        })?,
-        cleaner: guarded(shared, "store-clean", |shared| {
-            Cleaner::new(shared.budget.moved_per_flush()).run(shared);
-        })?,
-        freeing: guarded(shared, "store-free", move |shared| {
-            freeing.run(&shared.upkeep, || upkeep::is_whole(shared));
-        })?,
-    })
 }
 
 impl LogStore for RocksStore {

@@ -13,6 +13,7 @@ use super::disk_space::DataDisk;
 use super::engine::Engine;
 use super::erasures::Erasures;
 use super::health::Health;
+use super::index_thread::IndexSignal;
 use super::options::Budget;
 use super::queue::{Command, Queue, Reply};
 use super::reclaim_queue::ReclaimQueue;
@@ -32,6 +33,7 @@ pub(crate) struct SharedState {
     pub(crate) tickets: Arc<Tickets>,
     pub(crate) tails: Tails,
     pub(crate) cache: TailCache,
+    pub(crate) indexing: IndexSignal,
     pub(crate) upkeep: StopSignal,
     pub(crate) to_reclaim: ReclaimQueue,
     pub(crate) cleaning: CleanerSignal,

@@ -1,17 +1,17 @@
 //! In-memory state of every partition: its identity and its readable offset range.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
 use parking_lot::{Mutex, RwLock};
+use rustc_hash::FxHashMap;
 use tidelog_log::{StoreError, StoredPartition};
 use tidelog_types::{LocalPartition, LogTail, Offset, TopicIdPartition};
 
 /// The partitions of a directory.
 #[derive(Default)]
 pub(crate) struct Tails {
-    by_local: RwLock<HashMap<LocalPartition, Arc<Tail>>>,
-    locals: Mutex<HashMap<TopicIdPartition, LocalPartition>>,
+    by_local: RwLock<FxHashMap<LocalPartition, Arc<Tail>>>,
+    locals: Mutex<FxHashMap<TopicIdPartition, LocalPartition>>,
 }
 
 /// The state of a partition that is known without reading its log.

@@ -145,12 +145,12 @@ impl Writer {
         self.commit(stage, false)?;
         self.shared.queue.written(group.bytes);
         self.shared.cleaning.written(group.bytes as u64);
-        // Update the RocksDB index only after reporting to the listener, so that no acknowledgement
-        // waits for the update.
         let engine = &self.shared.engine;
-        engine
-            .journal()
-            .map_or(Ok(()), |journal| journal.keep_up(&engine.db))
+        let Some(journal) = engine.journal().filter(|journal| journal.is_due()) else {
+            return Ok(());
+        };
+        self.shared.indexing.wake();
+        journal.keep_up(&engine.db)
     }
 
     fn perform_alone(&mut self, command: Command) -> Result<(), StoreError> {

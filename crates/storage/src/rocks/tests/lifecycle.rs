@@ -171,9 +171,9 @@ fn thread_panic_poisons_store() {
             .recorder
             .wait_until("failure", |events| !events.failures.is_empty());
         let failures = listener.recorder.reports().failures;
-        assert_eq!(failures, [panicked()], "told once");
-        assert_eq!(store.create(partition(1)), Err(panicked()));
-        assert_eq!(store.close(), Err(panicked()));
+        assert_eq!(failures, [threads::panicked()], "told once");
+        assert_eq!(store.create(partition(1)), Err(threads::panicked()));
+        assert_eq!(store.close(), Err(threads::panicked()));
     }
 }
 
