@@ -106,8 +106,8 @@ impl Driver {
         self.fail_retired();
         self.open_scheduled();
         self.fire_timers(now);
-        while !self.due.is_empty() {
-            for id in std::mem::take(&mut self.due) {
+        loop {
+            while let Some(id) = self.due.pop_first().or_else(|| self.context.links.next_turn(now)) {
                 let visited = self.partitions.get_mut(&id);
                 let updates = visited.and_then(|partition| partition.visit(&mut self.context));
                 if let Some((queue, topic)) = updates {
@@ -115,6 +115,9 @@ impl Driver {
                 }
             }
             self.due = self.context.links.dispatch(now);
+            if self.due.is_empty() {
+                return;
+            }
         }
     }
 

@@ -21,6 +21,7 @@ use tokio::sync::{Notify, mpsc};
 use tokio::task::AbortHandle;
 
 use super::settings::Settings;
+use super::turns::{Turns, Volume};
 use crate::acks::Acks;
 use crate::backoff;
 use crate::client::Client;
@@ -73,6 +74,7 @@ struct Link {
     waiting: BTreeSet<u64>,
     outgoing: Vec<OutgoingBatch>,
     outgoing_bytes: usize,
+    turns: Turns,
 }
 
 #[derive(Debug)]
@@ -92,6 +94,7 @@ impl Drop for Link {
 struct PendingRequest {
     deadline: Duration,
     sent_at: Duration,
+    volume: Volume,
     /// `None` takes the place of a batch that already counts as lost.
     batches: Vec<Option<(u64, BatchId)>>,
 }
@@ -214,11 +217,29 @@ impl Links {
         }
     }
 
+    /// True if a partition may send a batch that is not full. If not, [`Self::next_turn`] names it
+    /// later.
+    pub(crate) fn admits_partial(&mut self, address: &str, queue: u64) -> bool {
+        self.by_address
+            .get_mut(address)
+            .is_none_or(|link| link.turns.admits(queue))
+    }
+
+    pub(crate) fn next_turn(&mut self, now: Duration) -> Option<u64> {
+        self.by_address.values_mut().find_map(|link| {
+            let oldest = link.unanswered.values().next();
+            link.turns
+                .next(oldest.is_some_and(|oldest| oldest.sent_at + OVERDUE <= now))
+        })
+    }
+
     /// Adds a batch to the next request for `address`. `route` must have returned `Route::Ready`
     /// for that address.
     pub(crate) fn put(&mut self, address: &str, outgoing: OutgoingBatch) {
         if let Some(link) = self.by_address.get_mut(address) {
-            link.outgoing_bytes += outgoing.data.bytes.len();
+            let bytes = outgoing.data.bytes.len();
+            link.outgoing_bytes += bytes;
+            link.turns.in_flight += Volume { batches: 1, bytes };
             link.outgoing.push(outgoing);
         }
     }
@@ -314,7 +335,11 @@ impl Links {
                             .push((queue, batch, Outcome::Lost(leader_replaced())));
                     }
                 }
-                request.batches.iter().any(Option::is_some)
+                let stays = request.batches.iter().any(Option::is_some);
+                if !stays {
+                    link.turns.in_flight -= request.volume;
+                }
+                stays
             });
         }
         updates
@@ -374,6 +399,7 @@ impl Link {
             waiting: BTreeSet::new(),
             outgoing: Vec::new(),
             outgoing_bytes: 0,
+            turns: Turns::default(),
         }
     }
 
@@ -400,7 +426,10 @@ impl Link {
         now: Duration,
     ) {
         let outgoing = std::mem::take(&mut self.outgoing);
-        self.outgoing_bytes = 0;
+        let volume = Volume {
+            batches: outgoing.len(),
+            bytes: std::mem::take(&mut self.outgoing_bytes),
+        };
         let batches = outgoing.iter().map(|one| Some((one.queue, one.batch))).collect();
         let deadline = now + request_timeout;
         self.unanswered.insert(
@@ -408,6 +437,7 @@ impl Link {
             PendingRequest {
                 deadline,
                 sent_at: now,
+                volume,
                 batches,
             },
         );
@@ -431,6 +461,7 @@ impl Link {
         let Some(sent) = self.unanswered.remove(&answer.correlation_id) else {
             return;
         };
+        self.turns.in_flight -= sent.volume;
         let mut outcomes = answer.outcomes.into_iter();
         for entry in sent.batches {
             let outcome = match outcomes.next() {
@@ -452,6 +483,7 @@ impl Link {
             error: error.clone(),
         };
         for sent in std::mem::take(&mut self.unanswered).into_values() {
+            self.turns.in_flight -= sent.volume;
             let lost = |(queue, batch)| (queue, batch, Outcome::Lost(error.clone()));
             updates
                 .outcomes

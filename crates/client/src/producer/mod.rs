@@ -32,6 +32,7 @@ mod sticky;
 #[cfg(test)]
 mod tests;
 mod topics;
+mod turns;
 
 pub(crate) use delivery::Completion;
 pub(crate) use enlistment::Enlistment;

@@ -162,7 +162,7 @@ impl Partition {
             self.warn_of_stall(oldest.is_some(), context, now),
         ];
         context.set_timer(self.queue.id, &mut self.wake, wake.into_iter().flatten().min());
-        if !is_stalled {
+        if !is_stalled || !self.queue.takes_keyless(&self.topic) {
             return None;
         }
         let other = self.topic.healthy_queue_except(self.queue.partition.partition)?;
@@ -345,10 +345,17 @@ impl Partition {
             if !self.send_queue.takes_more(now) {
                 return Halt::until(None);
             }
+            let linger = context.settings.linger;
+            // A batch that lingers needs its timer, and no turn yet.
+            let needs_turn = self
+                .queue
+                .oldest()
+                .is_some_and(|at| context.since(at) + linger <= now);
             let rule = SendRule {
                 now: context.instant(now),
-                linger: context.settings.linger,
-                partial: self.send_queue.takes_partial(),
+                linger,
+                partial: self.send_queue.takes_partial()
+                    && (!needs_turn || context.links.admits_partial(address, self.queue.id)),
             };
             match self.queue.next_batch(rule, &self.topic) {
                 NextBatch::Nothing => return Halt::until(None),

@@ -256,6 +256,11 @@ impl Topic {
             Some(queue) if queue.is_stalled() => PartitionHealth::Stalled,
             _ => PartitionHealth::Healthy,
         };
+        // A guess spares a look at thousands of partitions, and is as fair.
+        let guess = random(count.max(1));
+        if guess != from.0 && health(guess) == PartitionHealth::Healthy {
+            return (PartitionIndex(guess), PartitionHealth::Healthy);
+        }
         let (next, health) = pick(count, health, Some(from.0), random);
         (PartitionIndex(next), health)
     }

@@ -6,7 +6,7 @@ use anyhow::Result;
 use clap::Args;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use tidelog_client::{DeliveryFuture, Producer, Record};
+use tidelog_client::{DeliveryFuture, Producer};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
@@ -90,10 +90,8 @@ async fn prepare(flags: &Flags) -> Result<Setup> {
     let topic = BenchTopic::ensure(&client, common, &flags.new_topic).await?;
     let producer = client.producer().build().await?;
     // Warm up connections and metadata before the first record is due.
-    let mut payload = Payload::new(flags.new_topic.record_size);
-    producer
-        .send(Record::to(&common.topic).value(payload.next()))
-        .await?;
+    let mut payload = Payload::new(flags.new_topic.record_size).with_keys(flags.new_topic.keys);
+    producer.send(payload.record(&common.topic)).await?;
     Ok(Setup {
         topic,
         producer,
@@ -131,7 +129,7 @@ impl Schedule {
             if self.stop.is_cancelled() {
                 break;
             }
-            let record = Record::to(&self.topic).value(self.payload.next());
+            let record = self.payload.record(&self.topic);
             match self.producer.try_enqueue(record) {
                 Ok(delivery) => {
                     let record = SentRecord {

@@ -1,6 +1,10 @@
-//! Incompressible record values.
+//! Records with incompressible values.
+
+use std::iter::Cycle;
+use std::ops::Range;
 
 use bytes::Bytes;
+use tidelog_client::Record;
 
 /// Size of the pool in bytes.
 const POOL_BYTES: usize = 4 * 1024 * 1024;
@@ -11,6 +15,7 @@ pub(super) struct Payload {
     pool: Bytes,
     size: usize,
     next: usize,
+    keys: Cycle<Range<u64>>,
 }
 
 impl Payload {
@@ -30,11 +35,27 @@ impl Payload {
             pool: pool.into(),
             size,
             next: 0,
+            keys: (0..0).cycle(),
+        }
+    }
+
+    pub(super) fn with_keys(self, count: Option<u64>) -> Self {
+        Self {
+            keys: (0..count.unwrap_or(0)).cycle(),
+            ..self
+        }
+    }
+
+    pub(super) fn record(&mut self, topic: &str) -> Record {
+        let record = Record::to(topic).value(self.next());
+        match self.keys.next() {
+            Some(key) => record.key(key.to_string()),
+            None => record,
         }
     }
 
     /// Returns the next value without copying.
-    pub(super) fn next(&mut self) -> Bytes {
+    fn next(&mut self) -> Bytes {
         let value = self.pool.slice(self.next..self.next + self.size);
         // The step is coprime to the pool size, so values do not repeat for a long time.
         self.next = (self.next + 4099) % POOL_BYTES;

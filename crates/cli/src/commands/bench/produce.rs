@@ -7,7 +7,7 @@ use anyhow::Result;
 use clap::Args;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use tidelog_client::{Acks, DeliveryFuture, Producer, Record};
+use tidelog_client::{Acks, DeliveryFuture, Producer};
 use tokio_util::sync::CancellationToken;
 
 use super::CommonFlags;
@@ -52,7 +52,7 @@ pub(super) async fn run(flags: &Flags, signalled: &CancellationToken) -> Result<
     let (topic, producer) = super::prepared(signalled, prepare(flags)).await?;
     let mut load = Load {
         topic: common.topic.clone(),
-        payload: Payload::new(flags.new_topic.record_size),
+        payload: Payload::new(flags.new_topic.record_size).with_keys(flags.new_topic.keys),
         in_flight: flags.in_flight as usize,
         producer,
         awaited: VecDeque::new(),
@@ -124,7 +124,7 @@ impl Load {
             if is_timed && (Instant::now() >= until || signalled.is_cancelled()) {
                 break;
             }
-            let record = Record::to(&self.topic).value(self.payload.next());
+            let record = self.payload.record(&self.topic);
             let enqueued = Instant::now();
             let delivery = self.producer.enqueue(record).await?;
             if is_timed {

@@ -28,6 +28,9 @@ pub(super) struct TopicFlags {
     /// Size of each record's value in bytes; values are incompressible
     #[arg(long, value_name = "BYTES", default_value_t = 1024, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     pub(super) record_size: u32,
+    /// Give the records this many different keys, in turn; by default they have none
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    pub(super) keys: Option<u64>,
     /// Keep a topic that this command created, e.g. for `bench consume`; by default it is deleted
     /// at the end
     #[arg(long)]

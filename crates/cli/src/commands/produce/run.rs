@@ -29,8 +29,9 @@ use crate::exit::{Exit, Failure};
 use crate::waiting::{self, TopicLookup};
 use crate::{interrupt, report};
 
-/// Maximum number of records awaiting acknowledgement.
-const MAX_AWAITED: usize = 10_000;
+/// Maximum number of records awaiting acknowledgement. With fewer, thousands of partitions would
+/// get tiny batches.
+const MAX_AWAITED: usize = 50_000;
 /// Timeout for closing a producer that has no pending records.
 const END: Duration = Duration::from_millis(200);
 

@@ -145,6 +145,14 @@ impl PartitionQueue {
         self.stalled.store(stalled, Ordering::Relaxed);
     }
 
+    /// True if keyless records wait here, or would come here next.
+    pub(crate) fn takes_keyless(&self, topic: &Topic) -> bool {
+        let state = self.state.lock();
+        let mut batches = state.full.iter().chain(&state.open);
+        topic.turn().partition() == self.partition.partition
+            || batches.any(|batch| batch.keyless_since.is_some())
+    }
+
     /// Makes `other` the topic's sticky partition instead of this one, and moves this queue's
     /// keyless batches to `other`. A batch is not moved if `other` may already hold a newer record,
     /// because that would reorder the records. Returns true if the driver must be notified about
