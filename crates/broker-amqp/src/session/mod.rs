@@ -31,7 +31,7 @@ mod secret;
 mod settle;
 mod state;
 
-use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::mem;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -40,6 +40,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
+use rustc_hash::FxHashMap;
 use tidelog_amqp::channel::{ConsumerId, Duty};
 use tidelog_amqp::{Error, ReplyCode};
 use tidelog_broker_net::{Charge, InFlightGuard, Memory, Usage};
@@ -94,12 +95,12 @@ pub(crate) struct Session {
     pub(crate) threads: Threads,
     needs_turn: bool,
     is_updating_secret: bool,
-    channels: HashMap<u16, Box<Channel>>,
+    channels: FxHashMap<u16, Box<Channel>>,
     /// The channels that may be able to go on.
     runnable: VecDeque<u16>,
     /// The channels that were used in this turn.
     touched: BTreeSet<u16>,
-    consumers: HashMap<ConsumerId, Consumer>,
+    consumers: FxHashMap<ConsumerId, Consumer>,
     /// The consumers that wait only for room in the output.
     ready: Line,
     /// The consumers of memory queues that wait for the fetch quota, while their timer runs.
@@ -132,10 +133,10 @@ impl Session {
             threads: Threads::Async,
             needs_turn: false,
             is_updating_secret: false,
-            channels: HashMap::new(),
+            channels: FxHashMap::default(),
             runnable: VecDeque::new(),
             touched: BTreeSet::new(),
-            consumers: HashMap::new(),
+            consumers: FxHashMap::default(),
             ready: Line::new(),
             throttled: None,
             serial: 0,

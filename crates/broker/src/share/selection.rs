@@ -1,6 +1,6 @@
 //! Picks the records of a [`Read`] from batches.
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use tidelog_record::Record;
 use tidelog_share::Span;
 use tidelog_share::dispatch::Coverage;
@@ -13,6 +13,9 @@ use super::calls::{Content, QueueRecord, Read, ReadResult};
 /// Sizes of a preview's key, value and headers, in bytes.
 const PREVIEW_BYTES: (usize, usize, usize) = (4 * 1024, 64 * 1024, 16 * 1024);
 
+/// Maximum size of an allocation that the small records of one read share, in bytes.
+const CHUNK_BYTES: usize = 32 * 1024;
+
 /// A read that is under way.
 pub(super) struct Selection {
     read: Read,
@@ -23,10 +26,12 @@ pub(super) struct Selection {
     records: Vec<QueueRecord>,
     size_bytes: usize,
     is_full: bool,
+    /// The unused rest of the latest shared allocation.
+    chunk: BytesMut,
 }
 
 impl Selection {
-    pub(super) const fn new(read: Read, log_start: Offset, high_watermark: Offset) -> Self {
+    pub(super) fn new(read: Read, log_start: Offset, high_watermark: Offset) -> Self {
         Self {
             read,
             next: log_start,
@@ -35,6 +40,7 @@ impl Selection {
             records: Vec::new(),
             size_bytes: 0,
             is_full: false,
+            chunk: BytesMut::new(),
         }
     }
 
@@ -85,7 +91,7 @@ impl Selection {
 
     /// Returns false if there is no room for the record.
     fn add(&mut self, record: &Record) -> bool {
-        let record = convert(record, self.read.content);
+        let record = convert(record, self.read.content, |bytes| self.copy(bytes));
         let size_bytes = record.size_bytes();
         if size_bytes > self.room_bytes() && !(self.read.at_least_one && self.records.is_empty()) {
             (self.next, self.is_full) = (record.offset, true);
@@ -94,6 +100,19 @@ impl Selection {
         self.size_bytes += size_bytes;
         self.records.push(record);
         true
+    }
+
+    /// A chunk is no larger than the records so far, so a short read wastes little.
+    fn copy(&mut self, bytes: &[u8]) -> Bytes {
+        if self.chunk.capacity() < bytes.len() {
+            let chunk_bytes = self.size_bytes.min(CHUNK_BYTES);
+            if bytes.len() > chunk_bytes / 4 {
+                return Bytes::copy_from_slice(bytes);
+            }
+            self.chunk = BytesMut::with_capacity(chunk_bytes);
+        }
+        self.chunk.extend_from_slice(bytes);
+        self.chunk.split().freeze()
     }
 
     pub(super) fn finish(self) -> ReadResult {
@@ -109,7 +128,7 @@ impl Selection {
 }
 
 /// Copies the record's bytes, so that it does not keep its whole batch in memory.
-fn convert(record: &Record, content: Content) -> QueueRecord {
+fn convert(record: &Record, content: Content, mut copy: impl FnMut(&[u8]) -> Bytes) -> QueueRecord {
     let bare = QueueRecord {
         offset: record.offset,
         timestamp_ms: (record.timestamp_ms >= 0).then_some(record.timestamp_ms),
@@ -118,12 +137,12 @@ fn convert(record: &Record, content: Content) -> QueueRecord {
     let len = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
     let sizes = record.headers.iter();
     let sizes = sizes.map(|header| QueueRecord::item_bytes(header.key_text().len() + len(header.value)));
-    let copy = |bytes: Option<&[u8]>, max: usize| {
-        bytes.map(|all| Bytes::copy_from_slice(&all[..all.len().min(max)]))
-    };
-    let headers = |skipped| {
+    let mut copy = |bytes: Option<&[u8]>, max: usize| bytes.map(|all| copy(&all[..all.len().min(max)]));
+    let mut headers = |skipped| {
         let headers = record.headers.iter().skip(skipped);
-        headers.map(|header| (header.key_text().into_owned(), copy(header.value, usize::MAX)))
+        headers
+            .map(|header| (header.key_text().into_owned(), copy(header.value, usize::MAX)))
+            .collect()
     };
     match content {
         Content::Nothing => bare,
@@ -133,7 +152,7 @@ fn convert(record: &Record, content: Content) -> QueueRecord {
                 return QueueRecord { is_cut: true, ..bare };
             }
             QueueRecord {
-                headers: headers(0).collect(),
+                headers: headers(0),
                 key: copy(record.key.as_deref(), usize::MAX),
                 value: copy(record.value.as_deref(), usize::MAX),
                 ..bare
@@ -152,9 +171,9 @@ fn convert(record: &Record, content: Content) -> QueueRecord {
                 is_cut: skipped > 0
                     || len(record.key.as_deref()) > key_bytes
                     || len(record.value.as_deref()) > value_bytes,
+                headers: headers(skipped),
                 key: copy(record.key.as_deref(), key_bytes),
                 value: copy(record.value.as_deref(), value_bytes),
-                headers: headers(skipped).collect(),
                 ..bare
             }
         }
@@ -226,9 +245,9 @@ mod tests {
     fn record_with_a_million_headers_is_cut() {
         let batch = batch(0, 1, 1_000_000);
         let record = || batch.records(Offset(0)).next().unwrap().unwrap();
-        let whole = convert(&record(), Content::Whole);
+        let whole = convert(&record(), Content::Whole, Bytes::copy_from_slice);
         assert!(whole.is_cut && whole.headers.is_empty());
-        let preview = convert(&record(), Content::Preview);
+        let preview = convert(&record(), Content::Preview, Bytes::copy_from_slice);
         assert_eq!((preview.is_cut, preview.headers.len()), (true, 256));
     }
 }

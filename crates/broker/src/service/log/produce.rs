@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use futures::future::join_all;
 use tidelog_cluster::level;
 use tidelog_fair::{Pacer, Party};
 use tidelog_record::Batch;
@@ -445,10 +444,15 @@ impl PendingProduce {
             stages,
             partitions,
         } = self;
-        let waited = partitions.into_iter().map(async |partition| {
+        let (mut results, mut latest) = (Vec::with_capacity(partitions.len()), None);
+        for partition in partitions {
             let result = match partition.completion {
                 Ok(completion) => {
-                    let note = |at: tokio::time::Instant| stages.note(ProduceStage::Respond, at.elapsed());
+                    let note = |at: tokio::time::Instant| {
+                        // A wait for an earlier batch is no part of this stage.
+                        latest = latest.max(Some(at));
+                        stages.note(ProduceStage::Respond, latest.unwrap_or(at).elapsed());
+                    };
                     completion.wait_noting(timeout, note).await
                 }
                 Err(refused) => Err(refused),
@@ -460,8 +464,8 @@ impl PendingProduce {
             } else {
                 metrics.produce_errors.inc();
             }
-            result
-        });
-        join_all(waited).await
+            results.push(result);
+        }
+        results
     }
 }
