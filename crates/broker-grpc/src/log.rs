@@ -4,6 +4,7 @@ mod decode;
 mod encode;
 mod fetch;
 mod pieces;
+mod session;
 
 use std::pin::Pin;
 use std::time::Duration;
@@ -124,6 +125,11 @@ impl Log for LogApi {
         let fetcher = Fetcher::new(self.service.clone(), self.callers.of(&request), &request, true);
         let mut request = request.into_inner();
         check_count(request.partitions.len())?;
+        if request.in_session {
+            return Err(Status::invalid_argument(
+                "only a stream has a session; use FetchStream, or unset in_session",
+            ));
+        }
         if request.max_bytes == 0 {
             request.max_bytes = encode::unary_fetch_bytes(&request);
         }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use tidelog_broker::service::access::authorizer::Direction;
 use tidelog_broker::service::log::fetch::PartitionRef;
+use tidelog_broker::service::log::session::FetchSession;
 use tidelog_broker::service::log::{FetchRequest as Fetch, PartitionData, PartitionFetch};
 use tidelog_broker::service::{DecodeResult, TopicRef};
 use tidelog_kafka::fetch_response::{self, FetchResponseData, FetchedPartition, FetchedTopic};
@@ -13,12 +14,14 @@ use tidelog_kafka::messages::FetchRequest;
 use tidelog_kafka::messages::fetch_request::FetchPartition;
 use tidelog_kafka::messages::fetch_response::{LeaderIdAndEpoch, NodeEndpoint};
 use tidelog_kafka::{Request, messages};
-use tidelog_types::{BrokerId, ErrorCode, Isolation, LeaderEpoch, Offset, Refusal};
+use tidelog_types::{BrokerId, ErrorCode, Isolation, LeaderEpoch, Offset, PartitionIndex, Refusal};
+use tokio_util::sync::CancellationToken;
 
 use crate::call::{Call, Connection};
 use crate::cluster::{node_id, nodes};
-use crate::convert::{millis, partition_index, topic_ref};
+use crate::convert::{millis, partition_index, text, topic_ref};
 use crate::empty_batches;
+use crate::fetch_session::NumberedSession;
 use crate::response::{PendingResponse, Response};
 
 /// A requested topic and its partition indexes, to be echoed in the response.
@@ -57,28 +60,107 @@ async fn read(call: &Call, request: Request, max_wait: Duration) -> Response {
         Ok(message) => message,
         Err(ended) => return ended,
     };
-    // A session epoch of 0 or less means a full fetch, whatever the session id.
-    if message.session_epoch > 0 {
-        let none = FetchResponseData {
-            error_code: call.code(ErrorCode::FetchSessionIdNotFound),
-            ..FetchResponseData::default()
-        };
-        return Response::Frame {
-            pieces: fetch_response::encode(&call.info, none),
-            permit: None,
-        };
-    }
-    let (keys, mut fetch) = decode(message);
+    let (keys, mut fetch) = decode(&message);
     fetch.max_wait = fetch.max_wait.min(max_wait);
-    let reading = call.api.log.fetch(&call.caller, fetch);
-    let (partitions, permit) = match call.api.stop.run_until_cancelled(reading).await {
+    let mut session = call.connection.fetch_session.lock().await;
+    if let Err(code) = update_session(call, &mut session, &message, &fetch) {
+        return refusal(call, code);
+    }
+    let (stop, is_incremental) = (&call.api.stop, message.session_epoch > 0);
+    drop(message);
+    let (keys, read) = if let Some(session) = &mut *session {
+        fetch.partitions = Vec::new();
+        let never = CancellationToken::new();
+        let reading = Box::pin(session.partitions.fetch(&call.caller, &fetch, &never));
+        let read = stop.run_until_cancelled(reading).await;
+        session.advance();
+        match read {
+            Some((due, read)) => (topic_keys(&due), Some(read)),
+            None if is_incremental => return refusal(call, ErrorCode::FetchSessionIdNotFound),
+            None => (keys, None),
+        }
+    } else {
+        (
+            keys,
+            stop.run_until_cancelled(call.api.log.fetch(&call.caller, fetch))
+                .await,
+        )
+    };
+    let (partitions, permit) = match read {
         Some(read) => (read.partitions, Some(read.permit)),
         None => (stopping(&keys), None),
     };
+    let mut response = encode(call, keys, partitions);
+    response.session_id = session.as_ref().map_or(0, |session| session.id);
     Response::Frame {
-        pieces: fetch_response::encode(&call.info, encode(call, keys, partitions)),
+        pieces: fetch_response::encode(&call.info, response),
         permit,
     }
+}
+
+/// Applies a request to the connection's session, which may happen twice. A full fetch ends the
+/// session, and with the epoch 0 starts another if there is room.
+fn update_session(
+    call: &Call,
+    session: &mut Option<NumberedSession>,
+    message: &FetchRequest,
+    fetch: &Fetch<PartitionRef>,
+) -> Result<(), ErrorCode> {
+    let (id, epoch) = (message.session_id, message.session_epoch);
+    if epoch > 0 {
+        NumberedSession::check(session.as_ref(), id, epoch)?;
+    } else {
+        let begins = epoch == 0 && !fetch.partitions.is_empty();
+        *session = begins.then(|| NumberedSession::new(FetchSession::new(&call.api.log, &call.caller)));
+    }
+    let Some(NumberedSession { partitions, .. }) = session else {
+        return Ok(());
+    };
+    let key = |topic: &TopicRef, index: i32| (topic.clone(), PartitionIndex(index.cast_unsigned()));
+    partitions.forget(message.forgotten_topics_data.iter().flat_map(|topic| {
+        let of = topic_ref(&topic.topic, topic.topic_id);
+        topic.partitions.iter().map(move |index| key(&of, *index))
+    }));
+    let named = message.topics.iter().flat_map(|topic| {
+        let of = topic_ref(&topic.topic, topic.topic_id);
+        topic
+            .partitions
+            .iter()
+            .map(move |fetch| key(&of, fetch.partition))
+    });
+    if !partitions.keep(named.zip(fetch.partitions.iter().cloned())) {
+        *session = None;
+        if epoch > 0 {
+            return Err(ErrorCode::FetchSessionIdNotFound);
+        }
+    }
+    Ok(())
+}
+
+fn refusal(call: &Call, code: ErrorCode) -> Response {
+    let none = FetchResponseData {
+        error_code: call.code(code),
+        ..FetchResponseData::default()
+    };
+    Response::Frame {
+        pieces: fetch_response::encode(&call.info, none),
+        permit: None,
+    }
+}
+
+fn topic_keys(due: &[PartitionRef]) -> Vec<TopicKey> {
+    let key = |run: &[PartitionRef]| {
+        let (name, id) = match &run[0].0 {
+            TopicRef::Named { name, .. } => (text(name).into(), uuid::Uuid::nil()),
+            TopicRef::Id(id) => (messages::TopicName::default(), id.0),
+        };
+        TopicKey {
+            name,
+            id,
+            partitions: run.iter().map(|(_, index)| index.0.cast_signed()).collect(),
+        }
+    };
+    due.chunk_by(|one, next| one.0 == next.0).map(key).collect()
 }
 
 /// Returns the results for a fetch that is pending when the broker stops. The error makes the
@@ -95,13 +177,13 @@ fn stopping(keys: &[TopicKey]) -> Vec<Result<PartitionData, Refusal>> {
         .collect()
 }
 
-fn decode(message: FetchRequest) -> (Vec<TopicKey>, Fetch<PartitionRef>) {
+fn decode(message: &FetchRequest) -> (Vec<TopicKey>, Fetch<PartitionRef>) {
     let mut partitions = Vec::new();
-    let keys = message.topics.into_iter().map(|topic| {
+    let keys = message.topics.iter().map(|topic| {
         let of = topic_ref(&topic.topic, topic.topic_id);
         partitions.extend(topic.partitions.iter().map(|fetch| decode_one(&of, fetch)));
         TopicKey {
-            name: topic.topic,
+            name: topic.topic.clone(),
             id: topic.topic_id,
             partitions: topic.partitions.iter().map(|fetch| fetch.partition).collect(),
         }
@@ -168,6 +250,7 @@ fn encode(
     FetchResponseData {
         throttle_time_ms: call.throttle_time_ms(Direction::Fetch),
         error_code: 0,
+        session_id: 0,
         topics,
         endpoints,
     }

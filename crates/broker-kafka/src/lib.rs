@@ -46,6 +46,7 @@ mod dispatch;
 mod draft;
 mod empty_batches;
 mod fetch;
+mod fetch_session;
 mod frames;
 mod front_end;
 mod group_admin;

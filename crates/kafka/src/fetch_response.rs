@@ -19,8 +19,9 @@ pub struct FetchResponseData {
     pub throttle_time_ms: i32,
     /// Top-level error code, or 0 for none. Versions below 7 cannot carry it.
     pub error_code: i16,
-    /// All requested partitions, including those without new data. The Java client discards a
-    /// response that omits one.
+    /// The id of the fetch session, or 0 for none.
+    pub session_id: i32,
+    /// For a full fetch, all requested partitions: the Java client discards a response that omits one.
     pub topics: Vec<FetchedTopic>,
     /// Endpoints of the brokers that are named as a partition's current leader in this response.
     /// Sent from version 16 on.
@@ -94,9 +95,7 @@ impl ChunkEncoder {
         self.out.put_i32(fetched.throttle_time_ms);
         if self.version >= 7 {
             self.out.put_i16(fetched.error_code);
-            // Session id. Fetch sessions (KIP-227) are not supported, so each request lists all its
-            // partitions.
-            self.out.put_i32(0);
+            self.out.put_i32(fetched.session_id);
         }
         self.count(fetched.topics.len());
         for topic in fetched.topics {
@@ -267,6 +266,7 @@ mod tests {
                 .with_port(9092)
         };
         FetchResponseData {
+            session_id: 0,
             throttle_time_ms: 0,
             error_code: 0,
             topics: vec![FetchedTopic {

@@ -151,8 +151,10 @@ error_codes! {
     NonEmptyGroup = 68, "NON_EMPTY_GROUP", false;
     /// No such group.
     GroupIdNotFound = 69, "GROUP_ID_NOT_FOUND", false;
-    /// Fetch sessions are not supported. Each fetch must list all its partitions.
+    /// The connection has no fetch session with this id. The next fetch must list all partitions.
     FetchSessionIdNotFound = 70, "FETCH_SESSION_ID_NOT_FOUND", true;
+    /// A fetch does not follow the last one of its session.
+    InvalidFetchSessionEpoch = 71, "INVALID_FETCH_SESSION_EPOCH", true;
     /// The partition leader has no listener with the name that the client connected through.
     ListenerNotFound = 72, "LISTENER_NOT_FOUND", true;
     /// The request's leader epoch is older than the broker's.

@@ -198,14 +198,14 @@ async fn kafka_w14_w31_w34_w38_epoch_and_id_checks() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn kafka_w36_sessions_are_declined_or_refused() -> Result<()> {
+async fn kafka_w36_sessions_begin_only_on_request() -> Result<()> {
     let (_cluster, address) = serve(&[]).await?;
     let mut client = KafkaClient::connect(&address).await?;
     let base_request = fetch(&[(0, 0, 1000)]).with_max_wait_ms(0);
     let answer = client
         .call(12, &base_request.clone().with_session_epoch(0))
         .await?;
-    ensure!((answer.error_code, answer.session_id) == (0, 0));
+    ensure!(answer.error_code == 0 && answer.session_id != 0);
     let answer = client
         .call(12, &base_request.with_session_id(7).with_session_epoch(1))
         .await?;

@@ -18,6 +18,7 @@ mod message_ids;
 mod metrics;
 mod moves;
 mod queues;
+mod quiet_partitions;
 mod releases;
 mod retention;
 mod rights;

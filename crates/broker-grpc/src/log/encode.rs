@@ -101,6 +101,7 @@ fn without_marker(bytes: Bytes) -> Bytes {
 pub(super) fn fetched(
     keys: Vec<FetchKey>,
     results: Vec<Result<(PartitionData, Vec<v1::Record>), Refusal>>,
+    in_session: bool,
     refusal: impl Fn(Refusal) -> v1::Error,
 ) -> Vec<v1::PartitionFetched> {
     let has_update = |(key, result): &(FetchKey, Result<(PartitionData, Vec<v1::Record>), _>)| {
@@ -108,7 +109,7 @@ pub(super) fn fetched(
         next.map_or(true, |next| next > key.fetch_offset)
     };
     let answers: Vec<_> = keys.into_iter().zip(results).collect();
-    let all = !answers.iter().any(has_update);
+    let all = in_session || !answers.iter().any(has_update);
     let answer = |(key, result): (FetchKey, Result<(PartitionData, Vec<v1::Record>), _>)| {
         let PartitionKey { topic, partition } = key.key;
         let empty = v1::PartitionFetched {
@@ -292,7 +293,7 @@ mod tests {
         let (keys, results) = [busy, partition(1, 50, Vec::new()), partition(2, 5, Vec::new())]
             .into_iter()
             .unzip();
-        let included = fetched(keys, results, |_| v1::Error::default());
+        let included = fetched(keys, results, false, |_| v1::Error::default());
         let included: Vec<_> = included
             .iter()
             .map(|included| (included.partition, included.next_offset))

@@ -70,6 +70,7 @@ mod tests {
             ..Default::default()
         };
         v1::FetchResponse {
+            has_session: true,
             correlation_id: 7,
             partitions: sizes.iter().zip(1..).map(partition).collect(),
         }

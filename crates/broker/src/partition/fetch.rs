@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::select_all;
+use futures::future::{BoxFuture, select_all};
 use tidelog_bucket::{Download, Lookup};
 use tidelog_fair::Party;
 use tidelog_log::ReadBatches;
@@ -91,6 +91,20 @@ pub struct PartitionData {
 }
 
 impl PartitionData {
+    /// Returns the result of a read that has no batches.
+    pub(crate) const fn empty(read: ConsumerRead) -> Self {
+        Self {
+            batches: Vec::new(),
+            high_watermark: read.high_watermark,
+            stable_offset: read.stable_offset,
+            readable_end: read.until,
+            log_start: read.log_start,
+            leader_epoch: read.leader_epoch,
+            epoch_start: read.epoch_start,
+            next_offset: read.from,
+        }
+    }
+
     /// Returns the total size of the batches, in bytes.
     pub fn size_bytes(&self) -> usize {
         self.batches.iter().map(Bytes::len).sum()
@@ -107,6 +121,9 @@ impl PartitionData {
         self
     }
 }
+
+/// Ends a fetch that waits, but never one that reads. Its response then has no partitions.
+pub(crate) type Interrupt<'a> = BoxFuture<'a, ()>;
 
 type Target = Arc<Partition>;
 
@@ -126,6 +143,7 @@ pub(crate) async fn fetch(
     party: &Party,
     request: FetchRequest<Target>,
     budget: &FetchBudget,
+    mut interrupt: Interrupt<'_>,
 ) -> FetchResponse {
     if request.partitions.is_empty() {
         // There is nothing to wait for. The Java consumer closes its fetch session with an empty
@@ -159,7 +177,11 @@ pub(crate) async fn fetch(
                 _ = select_all(wait.downloads) => {}
             }
         };
-        if timeout_at(deadline, woken).await.is_err() {
+        let waited = tokio::select! {
+            waited = timeout_at(deadline, woken) => waited,
+            () = &mut interrupt => return FetchResponse::default(),
+        };
+        if waited.is_err() {
             return read_all(party, &request, budget, true).await.unwrap_or_default();
         }
     }
@@ -231,7 +253,9 @@ async fn read_all(
         }
     }
     for pair in request.partitions.iter().zip(&read.partitions) {
-        if let (Ok(fetch), Ok(data)) = pair {
+        if let (Ok(fetch), Ok(data)) = pair
+            && !data.batches.is_empty()
+        {
             fetch.partition.traffic.fetched(data.size_bytes());
         }
     }
@@ -272,6 +296,10 @@ async fn read_within(
             (None, _) => max_bytes.saturating_sub(total),
         };
         let answer = match (bounds, fetch) {
+            (Ok(read), Ok(fetch)) if read.until <= read.from => {
+                reachable.bytes = reachable.bytes.saturating_add(fetch.max_bytes);
+                Ok(PartitionData::empty(read))
+            }
             (Ok(read), Ok(fetch)) => {
                 let data = fetch.partition.read(party, read, fetch.max_bytes.min(room)).await;
                 data.map(|(mut data, download)| {
@@ -350,12 +378,9 @@ fn bounds(
     let fetch = fetch
         .as_ref()
         .map_err(|refused| Refusal::new(refused.code, String::new()))?;
-    let partition = &fetch.partition;
-    let state = partition.state.lock();
-    partition.check(&state)?;
-    state
-        .replica()
-        .consumer_read(fetch.leader_epoch, fetch.fetch_offset, isolation)
+    fetch
+        .partition
+        .readable_from(fetch.leader_epoch, fetch.fetch_offset, isolation)
 }
 
 impl Partition {
@@ -369,7 +394,7 @@ impl Partition {
         isolation: Isolation,
         max_bytes: usize,
     ) -> Result<PartitionData, Refusal> {
-        let mut read = self.readable_from(epoch, offsets.start, isolation)?;
+        let mut read = self.readable_from(Some(epoch), offsets.start, isolation)?;
         read.until = read.until.min(offsets.end);
         self.read_waiting(party, read, max_bytes).await
     }
@@ -383,20 +408,20 @@ impl Partition {
         offsets: Range<Offset>,
         max_bytes: usize,
     ) -> Result<PartitionData, Refusal> {
-        let mut read = self.readable_from(epoch, offsets.start, Isolation::Committed)?;
+        let mut read = self.readable_from(Some(epoch), offsets.start, Isolation::Committed)?;
         read.until = offsets.end;
         self.read_waiting(party, read, max_bytes).await
     }
 
-    fn readable_from(
+    pub(crate) fn readable_from(
         &self,
-        epoch: LeaderEpoch,
+        epoch: Option<LeaderEpoch>,
         from: Offset,
         isolation: Isolation,
     ) -> Result<ConsumerRead, Refusal> {
         let state = self.state.lock();
         self.check(&state)?;
-        state.replica().consumer_read(Some(epoch), from, isolation)
+        state.replica().consumer_read(epoch, from, isolation)
     }
 
     async fn read_waiting(
@@ -428,20 +453,15 @@ impl Partition {
         };
         // Check again: a leader that was deposed or fenced during the read must not serve stale
         // data.
-        self.readable_from(read.leader_epoch, read.from, Isolation::Uncommitted)?;
+        self.readable_from(Some(read.leader_epoch), read.from, Isolation::Uncommitted)?;
         let (found, download) = match found {
             Lookup::Hit(found) => (found, None),
             Lookup::Miss(download) => (ReadBatches::default(), Some(download)),
         };
         let data = PartitionData {
             batches: found.batches,
-            high_watermark: read.high_watermark,
-            stable_offset: read.stable_offset,
-            readable_end: read.until,
-            log_start: read.log_start,
-            leader_epoch: read.leader_epoch,
-            epoch_start: read.epoch_start,
             next_offset: found.next.max(read.from),
+            ..PartitionData::empty(read)
         };
         Ok((data, download))
     }

@@ -19,6 +19,8 @@ const SMALL_BYTES: usize = 2 * 1024 * 1024;
 #[derive(Debug)]
 pub(crate) struct FetchBudget {
     room: Pool,
+    /// The memory of fetch sessions, which comes on top.
+    pub(crate) sessions: Pool,
     /// Size of the smallest reservation that timed out, in bytes. Reset to [`usize::MAX`] once a
     /// reservation of at least that size succeeds.
     missing: AtomicUsize,
@@ -38,6 +40,11 @@ impl FetchBudget {
                 name: "fetch_bytes",
                 unit: "bytes of fetched records",
                 capacity,
+            }),
+            sessions: resources.pool(Limit {
+                name: "fetch_session_bytes",
+                unit: "bytes of fetch sessions",
+                capacity: capacity / 8,
             }),
             missing: AtomicUsize::new(usize::MAX),
         }

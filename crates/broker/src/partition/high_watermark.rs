@@ -7,8 +7,18 @@ use tidelog_types::{Isolation, LeaderEpoch, Offset, Refusal};
 use tokio::sync::Notify;
 
 use super::partition::Partition;
+use super::state::Reader;
 
 impl Partition {
+    /// Wakes `reader` whenever the readable range or the role changes, until it is removed.
+    pub(crate) fn add_reader(&self, reader: &Arc<impl Reader>) {
+        self.state.lock().wake_consumer(reader);
+    }
+
+    pub(crate) fn remove_reader(&self, reader: &Arc<impl Reader>) {
+        self.state.lock().forget_consumer(reader);
+    }
+
     /// Returns the offset up to which a reader reads: the high watermark, or the stable offset.
     /// Fails unless this broker serves as the leader in `epoch`.
     pub fn readable_end(&self, epoch: LeaderEpoch, isolation: Isolation) -> Result<Offset, Refusal> {
@@ -72,7 +82,7 @@ impl<'a, P: Iterator<Item = &'a Partition> + Clone> ChangeWaiter<'a, P> {
     pub(super) fn at(partitions: P) -> Self {
         let notify = Arc::new(Notify::new());
         for partition in partitions.clone() {
-            partition.state.lock().wake_consumer(&notify);
+            partition.add_reader(&notify);
         }
         Self { partitions, notify }
     }
@@ -86,7 +96,7 @@ impl<'a, P: Iterator<Item = &'a Partition> + Clone> ChangeWaiter<'a, P> {
 impl<'a, P: Iterator<Item = &'a Partition> + Clone> Drop for ChangeWaiter<'a, P> {
     fn drop(&mut self) {
         for partition in self.partitions.clone() {
-            partition.state.lock().forget_consumer(&self.notify);
+            partition.remove_reader(&self.notify);
         }
     }
 }

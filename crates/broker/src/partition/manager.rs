@@ -1,11 +1,12 @@
 //! The set of replicas on this broker.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 use parking_lot::{Mutex, RwLock};
+use rustc_hash::FxHashMap;
 use tidelog_cluster::MetadataIndex;
 use tidelog_cluster::plan::{AppliedImage, PartitionRange, ServingState};
 use tidelog_fair::{Lease, Limit, Party, Resources};
@@ -19,7 +20,7 @@ use tokio_util::task::TaskTracker;
 use super::context::{Context, FollowerLinks, Hooks, Limits};
 use super::copy_pace::CopyPace;
 use super::cuts::CutState;
-use super::fetch::{self, FetchRequest, FetchResponse};
+use super::fetch::{self, FetchRequest, FetchResponse, Interrupt};
 use super::fetch_budget::FetchBudget;
 use super::id_budget::IdBudget;
 use super::partition::Partition;
@@ -43,7 +44,7 @@ const OPEN_READS: Limit = Limit {
 pub struct ReplicaManager {
     pub(crate) context: Arc<Context>,
     events: Arc<StoreEvents>,
-    by_id: RwLock<HashMap<TopicIdPartition, Arc<Partition>>>,
+    by_id: RwLock<FxHashMap<TopicIdPartition, Arc<Partition>>>,
     /// The keys of `by_id` in order, to find a topic's replicas.
     ids: Mutex<BTreeSet<TopicIdPartition>>,
     pub(crate) applied: Mutex<AppliedImage>,
@@ -271,13 +272,29 @@ impl ReplicaManager {
 
     /// Reads the partitions, waiting until enough data is available. Results are in request order.
     /// Cancel-safe.
-    pub async fn fetch(&self, party: &Party, request: FetchRequest<TopicIdPartition>) -> FetchResponse {
+    pub(crate) async fn fetch_until(
+        &self,
+        party: &Party,
+        request: FetchRequest<TopicIdPartition>,
+        interrupt: Interrupt<'_>,
+    ) -> FetchResponse {
         fetch::fetch(
             party,
             request.resolve(|id| self.target(id)),
             &self.context.fetch_budget,
+            interrupt,
         )
         .await
+    }
+
+    #[cfg(test)]
+    pub(crate) async fn fetch(
+        &self,
+        party: &Party,
+        request: FetchRequest<TopicIdPartition>,
+    ) -> FetchResponse {
+        self.fetch_until(party, request, Box::pin(std::future::pending()))
+            .await
     }
 
     /// Returns the memory budget of all fetch responses.

@@ -102,6 +102,7 @@ mod transactions;
 
 pub use context::{DiskRoom, DiskUse, FollowerLinks, Hooks, Limits, Role, RoleChange};
 pub use delete_records::DeletedRecords;
+pub(crate) use fetch::Interrupt;
 pub use fetch::{FetchRequest, FetchResponse, PartitionData, PartitionFetch};
 pub use fetch_budget::FetchPermit;
 pub use followers::{CopiedBatches, CopyState, FetchResponseError};
@@ -117,6 +118,7 @@ pub use repair::RepairCounts;
 pub use retention_schedule::{DeletedBytes, Reprieve};
 pub use scrub::ScrubPace;
 pub use stage_times::{ProduceStage, ProduceStages};
+pub(crate) use state::Reader;
 pub use state::{Acks, FollowerWaker};
 pub use store_events::StoreEvents;
 pub use tidelog_archive::tier::DiskState;

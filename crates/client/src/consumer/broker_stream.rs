@@ -6,6 +6,7 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
+use super::kept::KeptSlots;
 use crate::connection::Channel;
 use crate::error::{Error, ErrorKind, Result};
 use crate::pace::Pace;
@@ -36,6 +37,9 @@ pub(super) struct BrokerStream {
     pub(super) number: u64,
     /// True if the last response took too long for the stream's [`Pace`].
     pub(super) is_slow: bool,
+    /// True once the broker has offered a fetch session, and while that lasts.
+    pub(super) has_session: bool,
+    pub(super) kept: KeptSlots,
     sender: mpsc::UnboundedSender<FetchRequest>,
 }
 
@@ -64,6 +68,8 @@ impl BrokerStream {
         Self {
             number,
             is_slow: false,
+            has_session: false,
+            kept: KeptSlots::default(),
             sender,
         }
     }

@@ -113,6 +113,9 @@ impl Fetcher {
         }
         let slow = self.streams.iter().filter(|(_, stream)| stream.is_slow);
         out.slow.extend(slow.map(|(address, _)| address.clone()));
+        let sessions = self.streams.iter().filter(|(_, stream)| stream.has_session);
+        out.sessions
+            .extend(sessions.map(|(address, stream)| (address.clone(), stream.kept.last_fetch())));
         let next = &mut self.next_fetch_id;
         let plan = self
             .shared
@@ -184,6 +187,9 @@ impl Fetcher {
         };
         if let Some(pending) = self.in_flight.get_mut(&id) {
             pending.stream = stream.number;
+            if kind == FetchKind::Session {
+                stream.kept.add(id, std::mem::take(&mut pending.slots));
+            }
         }
         stream.request(fetch);
     }
@@ -197,15 +203,16 @@ impl Fetcher {
             } => {
                 let removed = self.in_flight.remove(&answer.id);
                 if let Some(pending) = removed.filter(|pending| pending.stream == stream) {
-                    if let Some(stream) = self.streams.get_mut(&pending.address) {
-                        stream.is_slow = is_slow;
-                    }
-                    self.on_response(answer, pending);
+                    self.on_response(answer, pending, is_slow);
                 }
             }
             StreamEvent::Broken { stream, error } => {
                 tracing::debug!(%error, "fetch stream failed");
-                self.streams.retain(|_, known| known.number != stream);
+                for (address, mut broken) in self.streams.extract_if(|_, known| known.number == stream) {
+                    let error = error.clone().context(&address);
+                    self.shared
+                        .change_and_wake_reader(|slots| broken.kept.release(slots, Some(&error)));
+                }
                 self.client.inner.metadata.request_refresh();
                 let unanswered: Vec<u64> = self
                     .in_flight
@@ -234,8 +241,9 @@ impl Fetcher {
         });
     }
 
-    fn on_response(&mut self, answer: FetchResponse, pending: InFlightFetch) {
-        let id = answer.id;
+    fn on_response(&mut self, answer: FetchResponse, pending: InFlightFetch, is_slow: bool) {
+        let (id, in_session) = (answer.id, pending.kind == FetchKind::Session);
+        let is_crowded = 2 * answer.batch_bytes() >= pending.reserved_bytes;
         if answer.batch_bytes() > 0 {
             self.active_at = Instant::now();
         }
@@ -246,21 +254,48 @@ impl Fetcher {
             .map(|(partition, outcome)| {
                 let outcome = outcome
                     .map(check)
-                    .map_err(|refusal| self.on_refusal(&partition, &pending, refusal));
+                    .map_err(|refusal| self.on_refusal(&partition, (id, &pending), refusal));
                 (partition, outcome)
             })
             .collect();
         self.shared.change_and_wake_reader(|slots| {
             slots.reserved_bytes -= pending.reserved_bytes;
-            let now = Instant::now();
+            // A stream's fetches end with it.
+            let Some(stream) = self.streams.get_mut(&pending.address) else {
+                return;
+            };
+            let (now, kept) = (Instant::now(), &mut stream.kept);
+            if in_session && partitions.is_empty() {
+                kept.prune(slots);
+            }
             for (partition, outcome) in partitions {
-                let Some(slot) = slots.id(&partition) else {
+                let named = |slot| {
+                    Some((
+                        slot,
+                        if in_session {
+                            kept.naming_fetch(slot, id)?
+                        } else {
+                            id
+                        },
+                    ))
+                };
+                let Some((slot, id)) = slots.id(&partition).and_then(named) else {
                     continue;
                 };
                 match outcome {
-                    Ok(verified) => slots.fetched(slot, id, verified),
-                    Err((error, is_new_leader)) => slots.refused(slot, id, error, now, is_new_leader),
+                    Ok(verified) if in_session => kept.fetched(slots, (slot, id), verified, is_crowded),
+                    Ok(verified) => _ = slots.fetched(slot, id, verified),
+                    Err((error, is_new_leader)) => {
+                        if in_session {
+                            kept.remove(slot);
+                        }
+                        slots.refused(slot, id, error, now, is_new_leader);
+                    }
                 }
+            }
+            (stream.is_slow, stream.has_session) = (is_slow, answer.has_session && !is_slow);
+            if !stream.has_session {
+                kept.release(slots, None);
             }
             for slot in pending.slots {
                 slots.release_fetch(slot, id, true);
@@ -271,11 +306,17 @@ impl Fetcher {
     fn on_refusal(
         &self,
         partition: &TopicPartition,
-        pending: &InFlightFetch,
+        (fetch_id, pending): (u64, &InFlightFetch),
         refusal: RefusalWithHint,
     ) -> (Error, bool) {
+        let is_named = |slot: &SlotId| match self.streams.get(&pending.address) {
+            Some(stream) if pending.kind == FetchKind::Session => {
+                stream.kept.naming_fetch(*slot, fetch_id).is_some()
+            }
+            _ => pending.slots.contains(slot),
+        };
         let id = self.shared.with_slots(|slots| {
-            let slot = slots.id(partition).filter(|slot| pending.slots.contains(slot))?;
+            let slot = slots.id(partition).filter(is_named)?;
             Some(slots.by_id.get(&slot)?.topic_id)
         });
         let is_new_leader = self.client.inner.apply_leader_hint(partition, id, &refusal);
@@ -306,8 +347,15 @@ impl Fetcher {
         self.shared
             .change_and_wake_reader(|slots| slots.fail_deleted_topics(gone));
         self.shared.with_slots(|slots| {
+            for (address, stream) in &mut self.streams {
+                stream.kept.prune(slots);
+                stream.kept.abandon_moved(slots, address, &leader_of);
+            }
             self.in_flight.retain(|id, pending| {
-                let is_void = slots.abandon_moved(*id, &pending.slots, &pending.address, &leader_of);
+                let is_void = match self.streams.get(&pending.address) {
+                    Some(stream) if pending.kind == FetchKind::Session => stream.kept.last_fetch().is_none(),
+                    _ => slots.abandon_moved(*id, &pending.slots, &pending.address, &leader_of),
+                };
                 // The fetches at the new leaders may need this memory.
                 if is_void {
                     slots.reserved_bytes -= pending.reserved_bytes;

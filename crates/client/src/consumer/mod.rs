@@ -18,6 +18,7 @@ mod builder;
 mod committer;
 mod errors;
 mod fetcher;
+mod kept;
 mod listener;
 mod lookups;
 mod marks;

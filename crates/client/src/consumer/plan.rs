@@ -4,7 +4,7 @@
 //!    the last plan, or that are waiting for a backoff to expire.
 //! 2. Partitions are grouped by leader, and then into busy and idle partitions. Each group gets its
 //!    own fetch. Busy partitions are thus fetched continuously, while the idle partitions wait
-//!    together in one long poll.
+//!    together in one long poll. If the stream has a session, the broker [keeps](super::kept) them.
 //! 3. A partition is part of at most one fetch at a time. The response to a fetch of busy
 //!    partitions may use a fixed fraction of the memory budget. A fetch of idle partitions gets a
 //!    much smaller limit.
@@ -29,6 +29,8 @@ const MAX_FETCHES_PER_BROKER: usize = 16;
 /// partitions adds one, up to [`MAX_IDLE_POLLS`].
 const IDLE_POLLS: usize = 4;
 const MAX_IDLE_POLLS: usize = 12;
+/// Maximum number of a session's fetches. The second ends the wait of the first.
+const SESSION_FETCHES: usize = 2;
 /// Maximum wait of a [brief](FetchKind::Brief) fetch.
 const BRIEF_WAIT: Duration = Duration::from_millis(20);
 /// Maximum number of partitions in one fetch.
@@ -45,13 +47,17 @@ pub(super) struct Links {
     pub(super) in_flight: BTreeMap<(String, FetchKind), usize>,
     /// A slow link gets only the one brief fetch, in which all its partitions take turns.
     pub(super) slow: BTreeSet<String>,
+    /// The other links that have a session, with its last fetch if it keeps any partition.
+    pub(super) sessions: BTreeMap<String, Option<u64>>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum FetchKind {
     /// For busy partitions. If a broker has no such fetch left, they go with the idle ones.
     Busy,
-    /// A long poll for idle partitions.
+    /// A long poll for all partitions of the stream's session. It adds the idle ones that it names.
+    Session,
+    /// A long poll for idle partitions, where there is no session.
     Idle,
     /// For idle partitions while their broker has no long poll left. Other idle partitions wait
     /// for it to end, and then share one fetch with it. That keeps the number of long polls small.
@@ -106,7 +112,11 @@ impl Slots {
         next_fetch_id: &mut u64,
     ) -> Plan {
         let mut plan = Plan::default();
-        let mut groups: BTreeMap<String, DuePartitions> = BTreeMap::new();
+        let mut groups: BTreeMap<String, DuePartitions> = out
+            .sessions
+            .keys()
+            .map(|address| (address.clone(), DuePartitions::default()))
+            .collect();
         for id in std::mem::take(&mut self.todo) {
             self.classify(id, now, leader_of, &mut plan, &mut groups);
         }
@@ -114,7 +124,17 @@ impl Slots {
         for (address, due) in groups {
             candidates.extend(self.divide(&address, due, out));
         }
-        candidates.sort_by_cached_key(|one| one.slots.iter().map(|id| self.by_id[id].last_fetch).min());
+        candidates.sort_by_cached_key(|one| {
+            let kept = out
+                .sessions
+                .get(&one.address)
+                .filter(|last| one.kind == FetchKind::Session && last.is_some());
+            one.slots
+                .iter()
+                .map(|id| self.by_id[id].last_fetch)
+                .chain(kept.copied())
+                .min()
+        });
         self.starved = false;
         for Candidate {
             address,
@@ -122,7 +142,9 @@ impl Slots {
             mut slots,
         } in candidates
         {
-            let max_bytes = self.share_bytes(kind == FetchKind::Busy, slots.len());
+            let in_session = kind == FetchKind::Session;
+            let partitions = if in_session { self.by_id.len() } else { slots.len() };
+            let max_bytes = self.share_bytes(kind == FetchKind::Busy, partitions);
             if max_bytes == 0 {
                 self.starved = true;
                 self.todo.extend(slots);
@@ -132,6 +154,7 @@ impl Slots {
             slots.sort_by_cached_key(|id| self.by_id[id].last_served);
             let mut fetch = self.request(&slots, max_bytes, *next_fetch_id, leader_of);
             *next_fetch_id += 1;
+            fetch.in_session = in_session;
             if kind == FetchKind::Brief {
                 fetch.max_wait = fetch.max_wait.min(BRIEF_WAIT);
             }
@@ -178,7 +201,15 @@ impl Slots {
         };
         let mut rest = fill(due.busy, &mut left(FetchKind::Busy, busy_limit));
         rest.extend(due.idle);
-        if in_flight(FetchKind::Brief) == 0 {
+        if let Some(last_fetch) = out.sessions.get(address) {
+            let only_polls = rest.is_empty() && last_fetch.is_some() && in_flight(FetchKind::Session) == 0;
+            rest = fill(rest, &mut left(FetchKind::Session, SESSION_FETCHES));
+            candidates.extend(only_polls.then(|| Candidate {
+                address: address.to_owned(),
+                kind: FetchKind::Session,
+                slots: Vec::new(),
+            }));
+        } else if in_flight(FetchKind::Brief) == 0 {
             rest = fill(
                 rest,
                 &mut left(FetchKind::Idle, idle_limit).chain([FetchKind::Brief]),
@@ -270,6 +301,7 @@ impl Slots {
             max_wait: self.options.max_wait,
             min_bytes: self.options.min_bytes,
             isolation: self.options.isolation,
+            in_session: false,
             max_bytes: max_bytes as u32,
             partitions,
         }

@@ -295,18 +295,20 @@ impl Slots {
             .all(|(partition, end)| self.get(partition).is_none_or(|slot| has_reached(slot, *end)))
     }
 
-    /// Buffers one partition's fetch response, unless that fetch has been superseded.
-    pub(super) fn fetched(&mut self, id: SlotId, fetch_id: u64, fetched: VerifiedFetch) {
+    /// Buffers one partition's fetch response, unless that fetch has been superseded. Returns
+    /// false in that case, and if the response showed a truncation.
+    pub(super) fn fetched(&mut self, id: SlotId, fetch_id: u64, fetched: VerifiedFetch) -> bool {
         let reset = |slot: &mut Slot| {
             if slot.in_flight != Some(fetch_id) {
-                return;
+                return false;
             }
             slot.in_flight = None;
             slot.see_epoch(fetched.leader_epoch);
             if let Some(start) = fetched.epoch_start.filter(|start| *start < slot.fetch_offset)
                 && slot.fetched_in.is_some_and(|epoch| epoch < fetched.leader_epoch)
             {
-                return slot.follow_truncation(start);
+                slot.follow_truncation(start);
+                return false;
             }
             slot.high_watermark = slot.high_watermark.max(Some(fetched.high_watermark));
             slot.is_confirmed = true;
@@ -320,8 +322,9 @@ impl Slots {
             if let Some((at, cause)) = fetched.damaged {
                 slot.fail(super::slot::damaged(&slot.partition, at, &cause));
             }
+            true
         };
-        self.with(id, reset);
+        self.with(id, reset) == Some(true)
     }
 
     /// Clears the partition's in-flight fetch so that it can be fetched again. Used when the

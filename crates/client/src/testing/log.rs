@@ -165,6 +165,7 @@ impl Broker {
             {
                 found.retain(|found| is_news(found) || !any);
                 return v1::FetchResponse {
+                    has_session: false,
                     correlation_id: request.correlation_id,
                     partitions: found,
                 };

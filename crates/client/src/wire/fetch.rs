@@ -24,6 +24,7 @@ pub(crate) struct FetchRequest {
     pub(crate) min_bytes: u32,
     pub(crate) max_bytes: u32,
     pub(crate) isolation: Isolation,
+    pub(crate) in_session: bool,
     pub(crate) partitions: Vec<PartitionRequest>,
 }
 
@@ -41,6 +42,7 @@ pub(crate) struct PartitionRequest {
 #[derive(Debug)]
 pub(crate) struct FetchResponse {
     pub(crate) id: u64,
+    pub(crate) has_session: bool,
     pub(crate) partitions: Vec<(TopicPartition, Result<FetchedBatches, RefusalWithHint>)>,
 }
 
@@ -101,6 +103,7 @@ fn request(fetch: FetchRequest) -> v1::FetchRequest {
         min_bytes: fetch.min_bytes,
         max_bytes: fetch.max_bytes,
         plain_records: false,
+        in_session: fetch.in_session,
         uncommitted: fetch.isolation == Isolation::Uncommitted,
         partitions: fetch.partitions.into_iter().map(partition).collect(),
     }
@@ -119,6 +122,7 @@ fn answer(response: v1::FetchResponse) -> Result<FetchResponse> {
     };
     Ok(FetchResponse {
         id: response.correlation_id,
+        has_session: response.has_session,
         partitions: response
             .partitions
             .into_iter()

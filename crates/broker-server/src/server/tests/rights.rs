@@ -10,6 +10,7 @@ mod job_queues;
 mod kafka_calls;
 mod quotas;
 mod rig;
+mod sessions;
 mod sqs_calls;
 mod sqs_client;
 mod sqs_listener;

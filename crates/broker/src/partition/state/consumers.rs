@@ -1,33 +1,45 @@
 //! Readers that wait for the high watermark to move.
 
+use std::ptr::addr_eq;
 use std::sync::Arc;
 
 use tokio::sync::Notify;
 
-/// Waiting consumer fetches and coordinators. A reader that waits on several partitions uses one
-/// [`Notify`].
+/// A reader that waits for a partition. It is woken under the partition's lock.
+pub(crate) trait Reader: Send + Sync + 'static {
+    fn wake(&self);
+}
+
+impl Reader for Notify {
+    fn wake(&self) {
+        self.notify_one();
+    }
+}
+
+/// Waiting consumer fetches and coordinators.
 #[derive(Default)]
 pub(crate) struct Consumers {
-    waiting: Vec<Arc<Notify>>,
+    waiting: Vec<Arc<dyn Reader>>,
 }
 
 impl Consumers {
     /// Registers a reader. A fetch that names the partition repeatedly is registered once.
-    pub(crate) fn enter(&mut self, consumer: &Arc<Notify>) {
+    pub(crate) fn enter(&mut self, consumer: &Arc<impl Reader>) {
         let last = self.waiting.last();
-        if last.is_none_or(|last| !Arc::ptr_eq(last, consumer)) {
-            self.waiting.push(Arc::clone(consumer));
+        if last.is_none_or(|last| !addr_eq(Arc::as_ptr(last), Arc::as_ptr(consumer))) {
+            self.waiting.push(Arc::clone(consumer) as _);
         }
     }
 
-    pub(crate) fn leave(&mut self, consumer: &Arc<Notify>) {
-        self.waiting.retain(|waiting| !Arc::ptr_eq(waiting, consumer));
+    pub(crate) fn leave(&mut self, consumer: &Arc<impl Reader>) {
+        self.waiting
+            .retain(|waiting| !addr_eq(Arc::as_ptr(waiting), Arc::as_ptr(consumer)));
     }
 
     /// Wakes all readers. They stay registered until they leave.
     pub(crate) fn wake(&self) {
         for consumer in &self.waiting {
-            consumer.notify_one();
+            consumer.wake();
         }
     }
 }

@@ -13,7 +13,7 @@ use std::sync::{Arc, Weak};
 use tidelog_fair::Lease;
 use tidelog_replica::{LostProduces, Replica};
 use tidelog_types::{BrokerId, ErrorCode, Offset, Refusal, TopicIdPartition};
-use tokio::sync::{Notify, watch};
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::context::DiskUse;
@@ -23,6 +23,7 @@ use followers::Followers;
 use produces::Produces;
 use waiters::Waiters;
 
+pub(crate) use consumers::Reader;
 pub use followers::FollowerWaker;
 pub use produces::Acks;
 pub(crate) use produces::indeterminate;
@@ -252,15 +253,15 @@ impl State {
 
     /// Registers a consumer to be woken whenever the high watermark or the role changes, until
     /// [`Self::forget_consumer`] is called.
-    pub(crate) fn wake_consumer(&mut self, consumer: &Arc<Notify>) {
+    pub(crate) fn wake_consumer(&mut self, consumer: &Arc<impl Reader>) {
         self.consumers.enter(consumer);
     }
 
-    pub(crate) fn wake_at_writes(&mut self, consumer: &Arc<Notify>) {
+    pub(crate) fn wake_at_writes(&mut self, consumer: &Arc<impl Reader>) {
         self.eager_scans.enter(consumer);
     }
 
-    pub(crate) fn forget_consumer(&mut self, consumer: &Arc<Notify>) {
+    pub(crate) fn forget_consumer(&mut self, consumer: &Arc<impl Reader>) {
         self.eager_scans.leave(consumer);
         self.consumers.leave(consumer);
     }

@@ -11,7 +11,7 @@ use super::Operation;
 use crate::service::Caller;
 
 /// A request's reference to a topic.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum TopicRef {
     /// By name. If an id is given too, the named topic must have that id; see [`check_topic_id`]
     /// for the reason.

@@ -1,7 +1,9 @@
 //! Fetching: a long poll over several partitions.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use tidelog_cluster::image::TopicImage;
 use tidelog_fair::{Full, Party};
 use tidelog_record::Record;
 use tidelog_types::limits::{MAX_FETCH_BYTES, MAX_FETCH_WAIT_MS};
@@ -10,7 +12,7 @@ use tidelog_types::{ErrorCode, Offset, PartitionIndex, Refusal, TopicIdPartition
 use tokio::time::Instant;
 
 use super::{LogService, plain};
-use crate::partition::{FetchPermit, FetchRequest, FetchResponse, PartitionData};
+use crate::partition::{FetchPermit, FetchRequest, FetchResponse, Interrupt, PartitionData};
 use crate::service::access::authorizer::Direction;
 use crate::service::access::{Meter, Operation};
 use crate::service::{Caller, TopicRef};
@@ -28,26 +30,34 @@ pub type PartitionRef = (TopicRef, PartitionIndex);
 impl LogService {
     /// Authorizes the caller, applies its quota, caps the request's limits, and reads. Dropping the
     /// future ends the wait.
-    pub async fn fetch(&self, caller: &Caller, mut request: FetchRequest<PartitionRef>) -> FetchResponse {
+    pub async fn fetch(&self, caller: &Caller, request: FetchRequest<PartitionRef>) -> FetchResponse {
+        self.fetch_until(caller, request, Box::pin(std::future::pending()))
+            .await
+    }
+
+    pub(super) async fn fetch_until(
+        &self,
+        caller: &Caller,
+        mut request: FetchRequest<PartitionRef>,
+        interrupt: Interrupt<'_>,
+    ) -> FetchResponse {
         let meter = caller.meter(Direction::Fetch);
         if let Some(meter) = &meter {
             meter.admit_fetch(&mut request).await;
         }
         let checks_again = caller.is_restricted() && !mutant::is_on(Mutant::JudgeFetchOnce);
-        let mut topics = Vec::new();
+        // Each run of one topic's partitions is authorized once. It counts those that were found.
+        let mut runs: Vec<(TopicRef, Arc<TopicImage>, usize)> = Vec::new();
+        let image = self.image();
         let mut request = request.resolve(|(topic, index)| {
-            let target = self.resolve(caller, Operation::Read, &topic, index)?;
-            if checks_again {
-                topics.push((topic, target.topic));
+            if runs.last().is_none_or(|(last, ..)| *last != topic) {
+                let found = topic.find_authorized(&image, caller, Operation::Read)?;
+                runs.push((topic, found, 0));
             }
-            Ok(target.id)
+            let (_, found, count) = runs.last_mut().expect("the topic has a run");
+            self.partition_of(found, index).inspect(|_| *count += 1)
         });
-        let resolved = request.partitions.iter().map(Result::is_ok);
-        let resolved: Vec<_> = if checks_again {
-            resolved.collect()
-        } else {
-            Vec::new()
-        };
+        drop(image);
         request.max_wait = request.max_wait.min(MAX_WAIT);
         request.max_bytes = limited(request.max_bytes);
         for fetch in request.partitions.iter_mut().flatten() {
@@ -60,18 +70,21 @@ impl LogService {
             .collect();
         let party = &caller.party();
         let mut response = match meter {
-            Some(meter) => self.fetch_within(party, &meter, request).await,
-            None => self.shared.replicas.fetch(party, request).await,
+            Some(meter) => self.fetch_within(party, &meter, request, interrupt).await,
+            None => self.shared.replicas.fetch_until(party, request, interrupt).await,
         };
         if response.partitions.iter().any(is_out_of_range) {
             Box::pin(self.confirm_ranges(&ids, &mut response)).await;
         }
         // The right may have been taken away while the fetch waited.
-        let results = response.partitions.iter_mut().zip(resolved);
-        let results = results.filter_map(|(result, was_resolved)| was_resolved.then_some(result));
-        for (result, (topic, found)) in results.zip(topics) {
-            if let Err(refused) = topic.authorize_again(&found, caller, Operation::Read) {
-                *result = Err(refused);
+        let results = response.partitions.iter_mut().zip(ids);
+        let mut results = results.filter_map(|(result, id)| id.and(Some(result)));
+        for (topic, found, count) in runs.into_iter().filter(|_| checks_again) {
+            let allowed = topic.authorize_again(&found, caller, Operation::Read);
+            for result in results.by_ref().take(count) {
+                if let Err(refused) = &allowed {
+                    *result = Err(refused.clone());
+                }
             }
         }
         self.shared
@@ -111,13 +124,14 @@ impl LogService {
         party: &Party,
         meter: &Meter<'_>,
         request: FetchRequest<TopicIdPartition>,
+        interrupt: Interrupt<'_>,
     ) -> FetchResponse {
         let deadline = Instant::now() + request.max_wait;
         let offsets = request.partitions.iter();
         let offsets: Vec<_> = offsets
             .map(|fetch| fetch.as_ref().ok().map(|fetch| fetch.fetch_offset))
             .collect();
-        let mut response = self.shared.replicas.fetch(party, request).await;
+        let mut response = self.shared.replicas.fetch_until(party, request, interrupt).await;
         let (bytes, wait_left) = (
             size_bytes(&response),
             deadline.saturating_duration_since(Instant::now()),

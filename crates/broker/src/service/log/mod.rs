@@ -1,6 +1,7 @@
 //! Record operations.
 //!
 //! - [`produce`], [`fetch`], [`offsets`], [`delete_records`], [`init_producer`]: one call each
+//! - [`session`]: keeps a reader's partitions between its fetches
 //! - [`plain`]: records outside a batch
 //! - `producer_ids`: allocates producer ids
 //! - [`leaders`]: queries local and remote partition leaders
@@ -14,6 +15,7 @@ pub mod offsets;
 pub mod plain;
 pub mod produce;
 pub mod producer_ids;
+pub mod session;
 pub mod succession;
 
 use std::collections::BTreeMap;
@@ -34,8 +36,8 @@ use crate::transaction::TransactionCoordinators;
 use crate::validator::BatchValidator;
 
 pub use crate::partition::{
-    Acks, AppendInfo, DeletedRecords, FetchPermit, FetchRequest, OffsetQuery, PartitionData, PartitionFetch,
-    QueriedOffset,
+    Acks, AppendInfo, DeletedRecords, FetchPermit, FetchRequest, FetchResponse, OffsetQuery, PartitionData,
+    PartitionFetch, QueriedOffset,
 };
 
 /// Serves clients' record operations on this broker's partitions. Cheap to clone.
@@ -133,6 +135,13 @@ impl LogService {
         index: PartitionIndex,
     ) -> Result<Target, Refusal> {
         let found = topic.find_authorized(&self.shared.metadata.image(), caller, operation)?;
+        Ok(Target {
+            id: self.partition_of(&found, index)?,
+            topic: found,
+        })
+    }
+
+    fn partition_of(&self, found: &TopicImage, index: PartitionIndex) -> Result<TopicIdPartition, Refusal> {
         let Some(registration) = found.partition(index) else {
             let text = format!("topic {} has no partition {index}", found.name);
             return Err(
@@ -151,12 +160,9 @@ impl LogService {
                 .with_advice("send the request to the leader")
                 .with_leader(leader));
         }
-        Ok(Target {
-            id: TopicIdPartition {
-                topic_id: found.id,
-                partition: index,
-            },
-            topic: found,
+        Ok(TopicIdPartition {
+            topic_id: found.id,
+            partition: index,
         })
     }
 }

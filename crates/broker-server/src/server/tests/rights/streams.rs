@@ -13,18 +13,18 @@ use super::kafka_calls::consumer_join;
 use super::rig::{GROUP, Rig, TOPIC, allow, fetch, join, named, produce, to_topic};
 use crate::server::tests::TIMEOUT;
 
-fn requests<T>(first: T) -> (mpsc::UnboundedSender<T>, UnboundedReceiverStream<T>) {
+pub(super) fn requests<T>(first: T) -> (mpsc::UnboundedSender<T>, UnboundedReceiverStream<T>) {
     let (sender, receiver) = mpsc::unbounded_channel();
     sender.send(first).unwrap();
     (sender, UnboundedReceiverStream::new(receiver))
 }
 
-async fn next<T>(responses: &mut Streaming<T>) -> T {
+pub(super) async fn next<T>(responses: &mut Streaming<T>) -> T {
     let response = tokio::time::timeout(TIMEOUT, responses.message()).await;
     response.unwrap().unwrap().unwrap()
 }
 
-fn code(error: Option<&v1::Error>) -> i32 {
+pub(super) fn code(error: Option<&v1::Error>) -> i32 {
     error.map_or(0, |error| error.code)
 }
 
