@@ -24,6 +24,8 @@ pub enum FetchResult<B> {
     BeforeLogStart {
         /// The leader's log start.
         log_start: Offset,
+        /// True if records below it are still readable from the bucket.
+        is_evicted: bool,
     },
 }
 
@@ -89,7 +91,11 @@ impl<B> FetchResult<B> {
             },
             Self::Progress(progress) => FetchResult::Progress(*progress),
             Self::Diverging(diverging) => FetchResult::Diverging(*diverging),
-            Self::BeforeLogStart { log_start } => FetchResult::BeforeLogStart {
+            Self::BeforeLogStart {
+                log_start,
+                is_evicted,
+            } => FetchResult::BeforeLogStart {
+                is_evicted: *is_evicted,
                 log_start: *log_start,
             },
         }
@@ -113,7 +119,13 @@ impl<B> FetchResult<B> {
             },
             Self::Progress(progress) => FetchResult::Progress(progress),
             Self::Diverging(diverging) => FetchResult::Diverging(diverging),
-            Self::BeforeLogStart { log_start } => FetchResult::BeforeLogStart { log_start },
+            Self::BeforeLogStart {
+                log_start,
+                is_evicted,
+            } => FetchResult::BeforeLogStart {
+                log_start,
+                is_evicted,
+            },
         })
     }
 }

@@ -159,12 +159,16 @@ impl Follower {
             }
             // Ignore this late response to an earlier fetch. The log has since been confirmed as a
             // prefix of the leader's.
-            FetchResult::BeforeLogStart { log_start } if self.is_prefix && log_start <= log.log_end => {
+            FetchResult::BeforeLogStart { log_start, .. } if self.is_prefix && log_start <= log.log_end => {
                 Err(InvalidFetch::Stale {
                     answered: fetched.leader_epoch,
                 })
             }
-            FetchResult::BeforeLogStart { log_start } => {
+            // A reset would forget the producers, which only the archive can supply (P25).
+            FetchResult::BeforeLogStart { is_evicted: true, .. } if log.tier.is_none() => {
+                Err(InvalidFetch::UnknownArchive)
+            }
+            FetchResult::BeforeLogStart { log_start, .. } => {
                 // Skip the reset only if the log is already empty at `log_start` and has no cached
                 // epoch. A cached epoch must be cleared, because the leader does not know it.
                 let has_no_epoch = log.epochs.latest().is_none();

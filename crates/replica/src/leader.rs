@@ -269,8 +269,12 @@ impl Leader {
         self.check_follower(fetch.broker, fetch.broker_epoch, log.log_end, now)?;
         let is_prefix = fetch.is_prefix || self.has_validated(fetch.broker);
         let log_start = log.local_start;
+        let is_evicted = log.log_start() < log_start;
         if fetch.fetch_offset < log_start {
-            return Ok(FetchResult::BeforeLogStart { log_start });
+            return Ok(FetchResult::BeforeLogStart {
+                log_start,
+                is_evicted,
+            });
         }
         if !is_prefix && shares_nothing(log, fetch) {
             // The archive knows the epoch before a log that begins at its end. A follower that is
@@ -284,7 +288,12 @@ impl Leader {
                         end_offset: log_start,
                     }));
                 }
-                _ => return Ok(FetchResult::BeforeLogStart { log_start }),
+                _ => {
+                    return Ok(FetchResult::BeforeLogStart {
+                        log_start,
+                        is_evicted,
+                    });
+                }
             }
         }
         if let Some(diverging) = diverging(log, fetch, self.epoch) {

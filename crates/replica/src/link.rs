@@ -145,7 +145,11 @@ impl From<Result<bool, &InvalidFetch>> for FetchOutcome {
         match fetch_outcome {
             Ok(true) => Self::FetchOn,
             Ok(false) | Err(InvalidFetch::Stale { .. }) => Self::Silent,
-            Err(InvalidFetch::Gap { .. } | InvalidFetch::EpochOutOfOrder { .. }) => Self::Refused,
+            Err(
+                InvalidFetch::UnknownArchive
+                | InvalidFetch::Gap { .. }
+                | InvalidFetch::EpochOutOfOrder { .. },
+            ) => Self::Refused,
         }
     }
 }

@@ -257,6 +257,9 @@ pub enum InvalidFetch {
         /// The leader epoch of the corresponding fetch.
         answered: LeaderEpoch,
     },
+    /// The follower must wait for newer metadata.
+    #[error("the leader has evicted records, but this broker's metadata shows no tiered storage yet")]
+    UnknownArchive,
     /// The response's batches do not continue the log.
     #[error(
         "the fetched batch begins at offset {base_offset}, but the follower's log ends at offset {log_end}"

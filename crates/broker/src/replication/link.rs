@@ -9,10 +9,10 @@ use tidelog_metadata::peer::{Lane, PeerChannel, PeerPool};
 use tidelog_proto::framing::LargeResponses;
 use tidelog_proto::internal::v1 as proto;
 use tidelog_proto::internal::v1::replication_client::ReplicationClient;
-use tidelog_replica::FetchResult;
 use tidelog_replica::link::{
     CloseReason, FetchOutcome, Link as Machine, LinkQuery, LinkWork, MESSAGE_PARTITIONS, Request, Step,
 };
+use tidelog_replica::{FetchResult, InvalidFetch};
 use tidelog_types::limits::MAX_GRPC_MESSAGE_BYTES;
 use tidelog_types::{BrokerEpoch, BrokerId, LeaderEpoch, TopicIdPartition};
 use tokio::sync::{Notify, mpsc, watch};
@@ -236,7 +236,7 @@ impl Link {
                     .fetch_outcome(id, FetchOutcome::Silent, self.now());
                 continue;
             };
-            let outcome = match wire::fetched(answer.result) {
+            let outcome = match wire::fetched(answer.result, answer.is_evicted) {
                 Ok(fetched) => self.append_fetched(&partition, LeaderEpoch(answer.leader_epoch), fetched),
                 Err(code) => {
                     let code = tidelog_types::ErrorCode::from_number(code)
@@ -278,7 +278,8 @@ impl Link {
             FetchResponseError::Invalid(invalid) => FetchOutcome::from(Err(invalid)),
             FetchResponseError::Batch(_) => FetchOutcome::Refused,
         };
-        if outcome == FetchOutcome::Refused {
+        let awaits_metadata = matches!(error, FetchResponseError::Invalid(InvalidFetch::UnknownArchive));
+        if outcome == FetchOutcome::Refused && !awaits_metadata {
             tracing::warn!(
                 partition = %partition.name(),
                 leader = %self.leader,

@@ -96,6 +96,10 @@ pub(crate) fn answer(answer: PartitionResponse<CopiedBatches>) -> proto::Replica
             append_ms: found.append_ms,
         })
     };
+    let is_evicted = matches!(
+        answer.result,
+        Ok(FetchResult::BeforeLogStart { is_evicted: true, .. })
+    );
     let result = match answer.result {
         Ok(FetchResult::Batches {
             batches: found,
@@ -108,7 +112,7 @@ pub(crate) fn answer(answer: PartitionResponse<CopiedBatches>) -> proto::Replica
             epoch: diverging.epoch.0,
             end_offset: diverging.end_offset.0,
         }),
-        Ok(FetchResult::BeforeLogStart { log_start }) => ProtoResult::LogStartOffset(log_start.0),
+        Ok(FetchResult::BeforeLogStart { log_start, .. }) => ProtoResult::LogStartOffset(log_start.0),
         Err(code) => ProtoResult::ErrorCode(code.number()),
     };
     proto::ReplicaFetched {
@@ -116,11 +120,15 @@ pub(crate) fn answer(answer: PartitionResponse<CopiedBatches>) -> proto::Replica
         partition: answer.partition.partition.0,
         leader_epoch: answer.leader_epoch.0,
         result: Some(result),
+        is_evicted,
     }
 }
 
 /// Decodes a fetch result, or returns its Kafka error code.
-pub(crate) fn fetched(result: Option<ProtoResult>) -> Result<FetchResult<CopiedBatches>, i32> {
+pub(crate) fn fetched(
+    result: Option<ProtoResult>,
+    is_evicted: bool,
+) -> Result<FetchResult<CopiedBatches>, i32> {
     match result {
         Some(ProtoResult::Batches(found)) => Ok(FetchResult::Batches {
             batches: CopiedBatches {
@@ -139,6 +147,7 @@ pub(crate) fn fetched(result: Option<ProtoResult>) -> Result<FetchResult<CopiedB
         })),
         Some(ProtoResult::LogStartOffset(log_start)) => Ok(FetchResult::BeforeLogStart {
             log_start: Offset(log_start),
+            is_evicted,
         }),
         Some(ProtoResult::ErrorCode(code)) => Err(code),
         None => Err(ErrorCode::UnknownServerError.number()),

@@ -46,7 +46,7 @@ fn holding(local: u32, end: u64, epoch: u32) -> Replica {
 }
 
 /// Applies an image in which broker 1 leads in epoch 5.
-fn set(replica: &mut Replica, archive: Archive) -> Vec<Effect> {
+fn set(replica: &mut Replica, archive: impl Into<Option<Archive>>) -> Vec<Effect> {
     let assignment = Assignment {
         registration: &registration(1, 5, 1, &[1, 2]),
         broker_epoch: alive()[&replica.local],
@@ -54,7 +54,7 @@ fn set(replica: &mut Replica, archive: Archive) -> Vec<Effect> {
         alive: &alive(),
         slow: None,
     };
-    replica.apply_with_archive(&assignment, Some(archive), false, T0)
+    replica.apply_with_archive(&assignment, archive.into(), false, T0)
 }
 
 fn tail(end: u64) -> TailStart {
@@ -140,7 +140,13 @@ fn r32_deletion_hides_at_once_and_is_confirmed_by_metadata() {
 fn r34_follower_awaits_metadata_and_keeps_producers() {
     let mut replica = holding(2, 2, 3);
     set(&mut replica, archive(0, 4));
-    fetched(&mut replica, FetchResult::BeforeLogStart { log_start: Offset(6) });
+    fetched(
+        &mut replica,
+        FetchResult::BeforeLogStart {
+            is_evicted: true,
+            log_start: Offset(6),
+        },
+    );
     assert_eq!((replica.tail_need(), replica.next_fetch()), (None, None));
     set(&mut replica, archive(0, 8));
     assert_eq!(replica.tail_need(), Some(TailNeed::Required));
@@ -151,6 +157,22 @@ fn r34_follower_awaits_metadata_and_keeps_producers() {
     };
     assert_eq!(replica.start_from(tail(8), T0), [reset, Effect::FetchAgain]);
     assert!(replica.log().producers().get(ProducerId(7)).is_some());
+}
+
+#[test]
+fn p25_follower_without_archive_takes_no_eviction_for_deletion() {
+    let mut replica = holding(2, 2, 3);
+    set(&mut replica, None);
+    let refused = replica.fetched(FetchedFromLeader {
+        leader_epoch: LeaderEpoch(5),
+        response: FetchResult::BeforeLogStart {
+            log_start: Offset(6),
+            is_evicted: true,
+        },
+        now: T0,
+    });
+    assert_eq!(refused.err(), Some(InvalidFetch::UnknownArchive));
+    assert_eq!(replica.log().log_end(), Offset(2));
 }
 
 #[test]

@@ -80,6 +80,7 @@ fn log_reset_clears_compaction_state() {
     fetched(
         &mut follower,
         FetchResult::BeforeLogStart {
+            is_evicted: false,
             log_start: Offset(20),
         },
     );

@@ -173,13 +173,22 @@ fn r5_follower_below_leader_log_start_resets() {
     );
     apply(&mut leader, &registration(1, 5, 1, &[1, 2]));
     let (response, _) = leader.follower_fetch(&fetch(2, 2, Some(1), 2), T0).unwrap();
-    assert_eq!(response, FetchResult::BeforeLogStart { log_start: Offset(4) });
+    assert_eq!(
+        response,
+        FetchResult::BeforeLogStart {
+            is_evicted: false,
+            log_start: Offset(4)
+        }
+    );
 
     let mut follower = replica_on(2, PartitionLog::default());
     apply(&mut follower, &registration(1, 5, 1, &[1, 2]));
     let taken = fetched(
         &mut follower,
-        FetchResult::BeforeLogStart { log_start: Offset(4) },
+        FetchResult::BeforeLogStart {
+            is_evicted: false,
+            log_start: Offset(4),
+        },
     );
     let anew = reset_log(4);
     assert_eq!(taken.effects, [anew, Effect::FetchAgain]);
@@ -213,7 +222,10 @@ fn r5_r16_follower_sharing_nothing_resets() {
     };
     let mut leader = replica_on(1, trimmed);
     apply(&mut leader, &registration(1, 5, 1, &[1]));
-    let anew = FetchResult::BeforeLogStart { log_start: Offset(6) };
+    let anew = FetchResult::BeforeLogStart {
+        is_evicted: false,
+        log_start: Offset(6),
+    };
     for offset in [6, 7] {
         let (response, _) = leader.follower_fetch(&fetch(2, offset, Some(2), 0), T0).unwrap();
         assert_eq!(response, anew, "up to 6 it may have what was never committed");
@@ -232,7 +244,10 @@ fn r5_r16_follower_sharing_nothing_resets() {
 
     let mut follower = replica_on(2, three_epochs());
     apply(&mut follower, &registration(1, 5, 1, &[1]));
-    let response = FetchResult::BeforeLogStart { log_start: Offset(6) };
+    let response = FetchResult::BeforeLogStart {
+        is_evicted: false,
+        log_start: Offset(6),
+    };
     let taken = fetched(&mut follower, response);
     assert_eq!(taken.effects[0], reset_log(6));
     let position = follower.next_fetch().unwrap();
@@ -277,7 +292,10 @@ fn r5_reset_clears_epoch_of_empty_log() {
         follower.next_fetch().unwrap().last_fetched_epoch,
         Some(LeaderEpoch(2))
     );
-    let response = FetchResult::BeforeLogStart { log_start: Offset(6) };
+    let response = FetchResult::BeforeLogStart {
+        is_evicted: false,
+        log_start: Offset(6),
+    };
     fetched(&mut follower, response);
     let position = follower.next_fetch().unwrap();
     assert_eq!(
