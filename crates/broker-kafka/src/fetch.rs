@@ -108,10 +108,11 @@ fn update_session(
 ) -> Result<(), ErrorCode> {
     let (id, epoch) = (message.session_id, message.session_epoch);
     if epoch > 0 {
-        NumberedSession::check(session.as_ref(), id, epoch)?;
+        NumberedSession::check(session.as_ref(), id, epoch, call.info.version)?;
     } else {
         let begins = epoch == 0 && !fetch.partitions.is_empty();
-        *session = begins.then(|| NumberedSession::new(FetchSession::new(&call.api.log, &call.caller)));
+        let partitions = begins.then(|| FetchSession::new(&call.api.log, &call.caller));
+        *session = partitions.map(|partitions| NumberedSession::new(partitions, call.info.version));
     }
     let Some(NumberedSession { partitions, .. }) = session else {
         return Ok(());
