@@ -116,11 +116,7 @@ impl Fetcher {
         let (wants_records, in_session) = (records_bytes.is_some(), session.is_some());
         let finish = |response: v1::FetchResponse| {
             if let Some(session) = session {
-                let served = response
-                    .partitions
-                    .iter()
-                    .filter(|one| one.error.is_some() || !one.batches.is_empty() || !one.records.is_empty());
-                session.forget(served.map(|one| session_key(&one.topic, one.partition)));
+                advance(session, &response);
             }
             response
         };
@@ -193,6 +189,21 @@ impl Fetcher {
             response
         }
     }
+}
+
+/// Forgets the partitions that the reader will name again. The others go on at their next offsets,
+/// because plain records leave out markers and aborted batches.
+fn advance(session: &mut FetchSession, response: &v1::FetchResponse) {
+    let mut served = Vec::new();
+    for one in &response.partitions {
+        let key = session_key(&one.topic, one.partition);
+        if one.error.is_some() || !one.batches.is_empty() || !one.records.is_empty() {
+            served.push(key);
+        } else {
+            session.skip_to(&key, Offset(one.next_offset));
+        }
+    }
+    session.forget(served);
 }
 
 /// A response has no topic ids, so a session keeps one partition of each name.

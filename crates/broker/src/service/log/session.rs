@@ -152,6 +152,13 @@ impl FetchSession {
         Some(self.entries.get(key)?.fetch.as_ref().ok()?.fetch_offset)
     }
 
+    /// Moves a partition on to `offset`, because the batches before it have no record for the reader.
+    pub fn skip_to(&mut self, key: &PartitionRef, offset: Offset) {
+        if let Some(Ok(fetch)) = self.entries.get_mut(key).map(|entry| &mut entry.fetch) {
+            fetch.fetch_offset = offset;
+        }
+    }
+
     pub fn forget(&mut self, keys: impl IntoIterator<Item = PartitionRef>) {
         let (mut was_due, mut bytes) = (false, self.memory.amount());
         for key in keys {
@@ -256,9 +263,11 @@ impl FetchSession {
         }
     }
 
-    /// Ends the turns of a response's partitions. Those that got records take their next one last.
+    /// Ends the turns of a response's partitions. Those that got records take their next one last,
+    /// and those that got no room keep their places.
     fn report(&mut self, response: &FetchResponse) -> Vec<PartitionRef> {
         let keys: Vec<_> = self.due.drain(..response.partitions.len()).collect();
+        let later = self.due.len();
         for (key, result) in keys.iter().zip(&response.partitions) {
             let Some(entry) = self.entries.get_mut(key) else {
                 continue;
@@ -273,6 +282,7 @@ impl FetchSession {
                 entry.watch.wake();
             }
         }
+        self.due.rotate_left(later);
         keys
     }
 }

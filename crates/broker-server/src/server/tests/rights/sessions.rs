@@ -1,5 +1,7 @@
 //! Fetch sessions of both protocols: their responses, their limits, and a removed right.
 
+use std::collections::BTreeSet;
+
 use kafka_protocol::messages::fetch_request::ForgottenTopic;
 use tidelog_cluster::security::Operation::Read;
 use tidelog_cluster::security::Resource;
@@ -8,8 +10,9 @@ use tidelog_types::limits::MAX_PARTITIONS_PER_REQUEST;
 use tonic::Streaming;
 
 use super::kafka_calls;
-use super::rig::{Kafka, Rig, TOPIC, allow, fetch, named};
+use super::rig::{Kafka, Rig, TOPIC, allow, fetch, named, produce};
 use super::streams::{code, next, requests};
+use crate::server::tests::until_coordinated;
 
 const OTHER: &str = "refunds";
 /// Longer than any wait of a test.
@@ -124,6 +127,60 @@ async fn stream_without_room_for_its_session_reads_what_is_named() {
     }
 }
 
+/// Appends a record to [`TOPIC`] in a transaction, and aborts that.
+async fn append_aborted(rig: &Rig) {
+    let transactional_id = "checkout".to_owned();
+    let producer = until_coordinated(async || {
+        let request = v1::InitTransactionsRequest {
+            transactional_id: transactional_id.clone(),
+            timeout_ms: 60_000,
+        };
+        let response = rig.admin.transactions().init(request).await.unwrap().into_inner();
+        (response.producer, response.error)
+    })
+    .await;
+    let mut request = produce(TOPIC, 1);
+    request.transactional_id.clone_from(&transactional_id);
+    request.partitions[0].data = Some(v1::partition_produce::Data::Records(v1::PlainRecords {
+        records: vec![v1::Record::default()],
+        producer: producer.map(|producer| v1::ProducerStamp {
+            producer_id: producer.producer_id,
+            producer_epoch: producer.producer_epoch,
+            base_sequence: 0,
+        }),
+    }));
+    let produced = rig.admin.log().produce(request).await.unwrap().into_inner();
+    assert_eq!(produced.partitions[0].error, None);
+    let abort = v1::EndTransactionRequest {
+        transactional_id,
+        producer,
+        commit: false,
+    };
+    let ended = rig.admin.transactions().end(abort).await.unwrap();
+    assert_eq!(ended.into_inner().error, None);
+}
+
+#[tokio::test]
+async fn session_of_plain_records_passes_an_aborted_transaction() {
+    let rig = start().await;
+    append_aborted(&rig).await;
+    let plain = |offsets: &[(&str, u64)], max_wait_ms| v1::FetchRequest {
+        plain_records: true,
+        ..naming(offsets, max_wait_ms)
+    };
+    let (sender, stream) = requests(plain(&[(TOPIC, 1)], 0));
+    let responses = &mut rig.user.log().fetch_stream(stream).await.unwrap().into_inner();
+    // The marker may still be under way.
+    while next(responses).await.partitions[0].next_offset < 3 {
+        sender.send(plain(&[], LONG_MS)).unwrap();
+    }
+    sender.send(plain(&[], 1)).unwrap();
+    assert_eq!(outcome(responses).await, "");
+    rig.append(TOPIC, 1).await;
+    sender.send(plain(&[], LONG_MS)).unwrap();
+    assert_eq!(next(responses).await.partitions[0].records[0].offset, 3);
+}
+
 struct KafkaReader {
     connection: Kafka,
     id: i32,
@@ -210,4 +267,57 @@ async fn kafka_session_needs_its_connection_and_next_epoch() {
         (reader.id, reader.epoch) = (id, epoch);
         assert_eq!(reader.fetch(&[]).await, expected, "epoch {epoch}");
     }
+}
+
+#[tokio::test]
+async fn kafka_session_by_names_refuses_a_fetch_by_ids() {
+    let rig = start().await;
+    let mut reader = KafkaReader::of(&rig).await;
+    assert_eq!(reader.fetch(&[(TOPIC, Some(0))]).await, "orders records");
+    let request = kafka_protocol::messages::FetchRequest::default()
+        .with_session_id(reader.id)
+        .with_session_epoch(reader.epoch);
+    assert_eq!(reader.connection.call(13, &request).await.error_code, 70);
+}
+
+#[tokio::test]
+async fn partitions_without_room_keep_their_turns_in_a_wide_session() {
+    // A response has 1,024 partitions beyond those that its request names.
+    const PARTITIONS: u32 = 1026;
+    let rig = start().await;
+    let create = v1::CreateTopicRequest {
+        name: "wide".to_owned(),
+        partitions: PARTITIONS,
+        ..Default::default()
+    };
+    let created = rig.admin.admin().create_topic(create).await.unwrap();
+    assert_eq!(created.into_inner().error, None);
+    rig.set_rules([allow(Read, Resource::Topic("wide"))]).await;
+    let (mut records, mut request) = (produce("wide", 1), kafka_calls::fetch("wide", uuid::Uuid::nil()));
+    let (record, one) = (
+        records.partitions.remove(0),
+        request.topics[0].partitions.remove(0),
+    );
+    for partition in 0..PARTITIONS {
+        records.partitions.push(v1::PartitionProduce {
+            partition,
+            ..record.clone()
+        });
+        let one = one.clone().with_partition(partition.cast_signed());
+        request.topics[0].partitions.push(one);
+    }
+    let produced = rig.admin.log().produce(records).await.unwrap().into_inner();
+    assert!(produced.partitions.iter().all(|one| one.error.is_none()));
+
+    let (mut connection, mut served) = (rig.kafka().await, BTreeSet::new());
+    request.max_bytes = 1;
+    for epoch in 0..5 {
+        request.session_epoch = epoch;
+        let response = connection.call(12, &request).await;
+        (request.session_id, request.topics) = (response.session_id, Vec::new());
+        let all = response.responses.iter().flat_map(|topic| &topic.partitions);
+        let read = all.filter(|one| one.records.as_ref().is_some_and(|bytes| !bytes.is_empty()));
+        served.extend(read.map(|one| one.partition_index));
+    }
+    assert_eq!(served, (0..5).collect());
 }
