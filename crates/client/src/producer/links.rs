@@ -105,6 +105,7 @@ pub(crate) struct OutgoingBatch {
     /// The id of the partition's queue.
     pub(crate) queue: u64,
     pub(crate) batch: BatchId,
+    pub(crate) is_partial: bool,
     pub(crate) data: BatchToProduce,
 }
 
@@ -239,7 +240,9 @@ impl Links {
         if let Some(link) = self.by_address.get_mut(address) {
             let bytes = outgoing.data.bytes.len();
             link.outgoing_bytes += bytes;
-            link.turns.in_flight += Volume { batches: 1, bytes };
+            if outgoing.is_partial {
+                link.turns.add(bytes);
+            }
             link.outgoing.push(outgoing);
         }
     }
@@ -337,7 +340,7 @@ impl Links {
                 }
                 let stays = request.batches.iter().any(Option::is_some);
                 if !stays {
-                    link.turns.in_flight -= request.volume;
+                    link.turns.remove(request.volume);
                 }
                 stays
             });
@@ -426,10 +429,8 @@ impl Link {
         now: Duration,
     ) {
         let outgoing = std::mem::take(&mut self.outgoing);
-        let volume = Volume {
-            batches: outgoing.len(),
-            bytes: std::mem::take(&mut self.outgoing_bytes),
-        };
+        self.outgoing_bytes = 0;
+        let volume = self.turns.end_request();
         let batches = outgoing.iter().map(|one| Some((one.queue, one.batch))).collect();
         let deadline = now + request_timeout;
         self.unanswered.insert(
@@ -461,7 +462,7 @@ impl Link {
         let Some(sent) = self.unanswered.remove(&answer.correlation_id) else {
             return;
         };
-        self.turns.in_flight -= sent.volume;
+        self.turns.remove(sent.volume);
         let mut outcomes = answer.outcomes.into_iter();
         for entry in sent.batches {
             let outcome = match outcomes.next() {
@@ -483,7 +484,7 @@ impl Link {
             error: error.clone(),
         };
         for sent in std::mem::take(&mut self.unanswered).into_values() {
-            self.turns.in_flight -= sent.volume;
+            self.turns.remove(sent.volume);
             let lost = |(queue, batch)| (queue, batch, Outcome::Lost(error.clone()));
             updates
                 .outcomes

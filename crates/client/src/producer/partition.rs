@@ -52,15 +52,17 @@ pub(crate) struct Partition {
 struct InFlightBatch {
     payload: Payload,
     record_count: u32,
+    is_partial: bool,
     settler: Settler,
     /// The smaller batches that replace this batch if the send queue decides to split it.
     shares: Vec<(BatchId, SplitBatch)>,
 }
 
 impl InFlightBatch {
-    fn new(builder: BatchBuilder, settler: Settler) -> Self {
+    fn new(builder: BatchBuilder, settler: Settler, is_partial: bool) -> Self {
         Self {
             record_count: builder.record_count(),
+            is_partial,
             payload: Payload::Open(builder),
             settler,
             shares: Vec::new(),
@@ -266,7 +268,8 @@ impl Partition {
         let records: Vec<&[u32]> = shares.iter().map(|(_, share)| &share.records[..]).collect();
         let settlers = in_flight.settler.split(in_flight.record_count, &records);
         let parts = shares.into_iter().zip(settlers);
-        let parts = parts.map(|((id, share), settler)| (id, InFlightBatch::new(share.builder, settler)));
+        let parts =
+            parts.map(|((id, share), settler)| (id, InFlightBatch::new(share.builder, settler, false)));
         self.batches.extend(parts);
         let text = format!(
             "{}. This record was not written, and the producer resends the rest of its batch",
@@ -385,8 +388,10 @@ impl Partition {
             record_count,
             deadline: context.since(batch.opened_at) + context.settings.delivery_timeout,
         });
-        self.batches
-            .insert(id, InFlightBatch::new(batch.builder, batch.settler));
+        self.batches.insert(
+            id,
+            InFlightBatch::new(batch.builder, batch.settler, batch.is_partial),
+        );
         effect
     }
 
@@ -451,10 +456,13 @@ impl Partition {
                     leader_epoch: leader.epoch,
                     bytes: sealed.bytes().clone(),
                 };
-                let queue = self.queue.id;
-                context
-                    .links
-                    .put(leader.address, OutgoingBatch { queue, batch, data });
+                let outgoing = OutgoingBatch {
+                    queue: self.queue.id,
+                    batch,
+                    is_partial: in_flight.is_partial,
+                    data,
+                };
+                context.links.put(leader.address, outgoing);
             }
             Err(error) => {
                 let error = Error::invalid(error.to_string());

@@ -5,9 +5,9 @@
 //! turns as acknowledgements make room. No timer is involved, and a light load never waits.
 
 use std::collections::{HashSet, VecDeque};
-use std::ops::{AddAssign, SubAssign};
 
-/// A stream is crowded once it has both this many batches and this many bytes in flight.
+/// A stream is crowded once it has both this many batches and this many bytes in flight. Full
+/// batches do not count: they take no turns, so hot keys could keep a stream crowded for ever.
 const CROWD: Volume = Volume {
     batches: 32,
     bytes: 1024 * 1024,
@@ -15,34 +15,40 @@ const CROWD: Volume = Volume {
 
 #[derive(Debug, Default, Clone, Copy)]
 pub(super) struct Volume {
-    pub(super) batches: usize,
-    pub(super) bytes: usize,
-}
-
-impl AddAssign for Volume {
-    fn add_assign(&mut self, other: Self) {
-        self.batches += other.batches;
-        self.bytes += other.bytes;
-    }
-}
-
-impl SubAssign for Volume {
-    fn sub_assign(&mut self, other: Self) {
-        self.batches -= other.batches;
-        self.bytes -= other.bytes;
-    }
+    batches: usize,
+    bytes: usize,
 }
 
 /// The partitions that wait for one stream, by their queue ids.
 #[derive(Debug, Default)]
 pub(super) struct Turns {
-    pub(super) in_flight: Volume,
+    in_flight: Volume,
+    /// The part of `in_flight` that goes into the next request.
+    outgoing: Volume,
     line: VecDeque<u64>,
     in_line: HashSet<u64>,
     current: Option<u64>,
 }
 
 impl Turns {
+    /// Counts a batch that is not full.
+    pub(super) fn add(&mut self, bytes: usize) {
+        for volume in [&mut self.in_flight, &mut self.outgoing] {
+            volume.batches += 1;
+            volume.bytes += bytes;
+        }
+    }
+
+    /// Returns the batches that were added since the last call. Remove them when they have returned.
+    pub(super) fn end_request(&mut self) -> Volume {
+        std::mem::take(&mut self.outgoing)
+    }
+
+    pub(super) const fn remove(&mut self, request: Volume) {
+        self.in_flight.batches -= request.batches;
+        self.in_flight.bytes -= request.bytes;
+    }
+
     const fn is_crowded(&self) -> bool {
         self.in_flight.batches >= CROWD.batches && self.in_flight.bytes >= CROWD.bytes
     }
@@ -71,9 +77,9 @@ mod tests {
 
     #[test]
     fn few_large_or_many_tiny_batches_hold_nothing_back() {
-        for (batches, bytes) in [(CROWD.batches - 1, usize::MAX), (usize::MAX, CROWD.bytes - 1)] {
+        for (batches, bytes) in [(CROWD.batches - 1, CROWD.bytes), (CROWD.bytes - 1, 1)] {
             let mut turns = Turns::default();
-            turns.in_flight += Volume { batches, bytes };
+            (0..batches).for_each(|_| turns.add(bytes));
             assert!(turns.admits(1));
         }
     }
@@ -81,12 +87,13 @@ mod tests {
     #[test]
     fn partitions_of_crowded_stream_take_turns_in_order() {
         let mut turns = Turns::default();
-        turns.in_flight += CROWD;
+        (0..CROWD.batches).for_each(|_| turns.add(CROWD.bytes / CROWD.batches));
+        let request = turns.end_request();
         assert_eq!([7, 3, 7].map(|queue| turns.admits(queue)), [false; 3]);
         assert_eq!(turns.next(false), None);
         assert_eq!(turns.next(true), Some(7));
         assert!(turns.admits(7));
-        turns.in_flight -= CROWD;
+        turns.remove(request);
         assert!(!turns.admits(7), "3 is ahead of it");
         assert_eq!([(); 3].map(|()| turns.next(false)), [Some(3), Some(7), None]);
     }

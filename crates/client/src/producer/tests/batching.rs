@@ -78,6 +78,30 @@ async fn five_batches_are_in_flight() {
     assert_eq!(cluster.values(0).len(), 12);
 }
 
+#[tokio::test]
+async fn full_batches_of_hot_partitions_hold_up_no_cold_one() {
+    const COLD: u32 = 7;
+    let cluster = FakeCluster::start(1, COLD + 2).await;
+    cluster.answer_produces(Reply::Hold);
+    let producer = cluster.producer_with(|usual| usual.batch_size(64 * 1024)).await;
+    let flood = async |partition| {
+        for _ in 0..6 {
+            let large = Record::to(TOPIC).partition(partition).value(vec![0; 40 * 1024]);
+            let _delivery = producer.enqueue(large).await.unwrap();
+        }
+    };
+    for partition in 0..COLD {
+        flood(partition).await;
+    }
+    cluster.until(|model| model.received.batches.len() >= 35).await;
+    let cold = Record::to(TOPIC).partition(COLD).value("v");
+    let _delivery = producer.enqueue(cold).await.unwrap();
+    flood(COLD + 1).await;
+    cluster.until(|model| model.received.batches.len() >= 40).await;
+    let batches = cluster.received().batches;
+    assert!(batches.iter().any(|batch| batch.partition == COLD));
+}
+
 /// Returns true if the future is still pending after 50 ms, which is long on loopback.
 async fn stays_pending(future: impl Future) -> bool {
     tokio::time::timeout(Duration::from_millis(50), future)

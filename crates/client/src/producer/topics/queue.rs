@@ -70,6 +70,8 @@ pub(crate) struct WaitingBatch {
     pub(crate) builder: BatchBuilder,
     pub(crate) settler: Settler,
     pub(crate) opened_at: Instant,
+    /// True if the driver took the batch while it was still open.
+    pub(crate) is_partial: bool,
     /// If every record in the batch is keyless and may go to any partition, the topic's
     /// sticky-partition `Turn` when the first record was enqueued. Otherwise `None`.
     keyless_since: Option<Turn>,
@@ -259,13 +261,14 @@ impl PartitionQueue {
         if let Some(batch) = state.full.pop_front() {
             return NextBatch::Batch(batch);
         }
-        let Some(open) = state.open.as_ref().filter(|_| rule.partial) else {
+        let Some(open) = state.open.as_mut().filter(|_| rule.partial) else {
             return NextBatch::Nothing;
         };
         let due = open.opened_at + rule.linger;
         if due > rule.now {
             return NextBatch::Lingers(due);
         }
+        open.is_partial = true;
         state.close_open();
         topic.move_on(self.partition.partition);
         state
@@ -338,6 +341,7 @@ impl State {
             builder: BatchBuilder::with_capacity(self.settings.compression, capacity),
             settler: Settler::new(completion, Arc::clone(room)),
             opened_at: Instant::now(),
+            is_partial: false,
             keyless_since: None,
         });
     }
