@@ -21,7 +21,8 @@ pub struct FetchResponseData {
     pub error_code: i16,
     /// The id of the fetch session, or 0 for none.
     pub session_id: i32,
-    /// For a full fetch, all requested partitions: the Java client discards a response that omits one.
+    /// For a full fetch, all requested partitions. The Java client discards a response that omits
+    /// one.
     pub topics: Vec<FetchedTopic>,
     /// Endpoints of the brokers that are named as a partition's current leader in this response.
     /// Sent from version 16 on.

@@ -39,7 +39,7 @@ impl Turns {
         }
     }
 
-    /// Returns the batches that were added since the last call. Remove them when they have returned.
+    /// Returns the batches added since the last call. Remove them when their request has ended.
     pub(super) fn end_request(&mut self) -> Volume {
         std::mem::take(&mut self.outgoing)
     }
@@ -62,8 +62,8 @@ impl Turns {
         is_admitted
     }
 
-    /// Returns the partition whose turn has come. A stream that `is_overdue` holds none back, because
-    /// its batches may wait for replicas that the others do not need.
+    /// Returns the partition whose turn has come. A stream that `is_overdue` holds none back,
+    /// because its batches may wait for replicas that the others do not need.
     pub(super) fn next(&mut self, is_overdue: bool) -> Option<u64> {
         let has_room = is_overdue || !self.is_crowded();
         self.current = self.line.pop_front_if(|_| has_room);

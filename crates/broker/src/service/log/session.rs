@@ -1,7 +1,7 @@
 //! Fetch sessions. The broker keeps a reader's partitions, so that a fetch costs only what changed.
 //!
 //! 1. A partition is *noted* when the reader names it, its replica changes, or the metadata does.
-//! 2. A noted partition becomes *due* if it has records, an error, or offsets that the reader lacks.
+//! 2. A noted partition is *due* if it has records, an error, or offsets that the reader lacks.
 //! 3. An ordinary fetch reads the due partitions, so rights, quotas and limits act as they always
 //!    do. It starts again if more become due while it waits.
 
@@ -152,7 +152,7 @@ impl FetchSession {
         Some(self.entries.get(key)?.fetch.as_ref().ok()?.fetch_offset)
     }
 
-    /// Moves a partition on to `offset`, because the batches before it have no record for the reader.
+    /// Moves a partition on to `offset`, past batches that have no record for the reader.
     pub fn skip_to(&mut self, key: &PartitionRef, offset: Offset) {
         if let Some(Ok(fetch)) = self.entries.get_mut(key).map(|entry| &mut entry.fetch) {
             fetch.fetch_offset = offset;
