@@ -365,7 +365,7 @@ async fn prompts_on_terminal(program: &Program) -> Result<()> {
     program.ok(&["topic", "describe", "doomed"])?;
     let (code, prompt) = on_a_terminal(program, &["topic", "delete", "doomed"], "y")?;
     assert_eq!(code, Some(0), "{prompt}");
-    wait::until("the deletion to reach the asked broker", READY, async || {
+    wait::until("the deletion to reach the asked broker", TIMEOUT, async || {
         refused(&program.run(&["topic", "describe", "doomed"])?, 4, &["doomed"])
     })
     .await?;
