@@ -65,7 +65,7 @@ fn every_setting_and_task_has_a_row() -> Result<()> {
         .map(ToString::to_string)
         .collect();
     all.extend(literals("cluster/src/configs/bucket.rs", ": &str = ")?);
-    all.extend(literals("storage/src/rocks/mod.rs", "guarded(shared, ")?);
+    all.extend(literals("storage/src/rocks/threads.rs", "guarded(shared, ")?);
     all.extend(members(
         "cluster/src/routing/exchange.rs",
         "pub struct Exchange {",
