@@ -21,6 +21,10 @@ pub(super) const ROWS: &[Recipe] = &[
     |f| grpc("Log.Fetch", fetch(f, "empty", 10_000)).case("long poll"),
     |f| grpc("Log.FetchStream", fetch(f, "noise", 4)).case("noise").returns(f.large()),
     |f| grpc("Log.FetchStream", fetch(f, "bombs", 1000)).case("bombs").returns(f.large()),
+    |f| grpc("Log.FetchStream", json!({
+        "in_session": true,
+        "partitions": f.each(10_000, |at| json!({"topic": "wide", "partition": at % f.wide().len()})),
+    })).case("session").shows("wide"),
     |f| grpc("Log.ListOffsets", json!({
         "partitions": f.times(10_000, json!({"topic": "bombs", "timestamp_ms": 2})),
     })).shows("timestampMs"),

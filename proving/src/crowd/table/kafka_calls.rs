@@ -41,6 +41,10 @@ pub(super) const ROWS: &[Recipe] = &[
         .case("large").changing(),
     |f| produce("checked", f.costly_batch(), f.n(100)).case("checked").refused(ErrorCode::InvalidRecord),
     |f| fetch(f, "noise", 4).case("noise").returns(f.large()),
+    |f| kafka(12, m!(FetchRequest { session_epoch: 0, topics: vec![m!(fetch_request::FetchTopic {
+        topic: s("wide"),
+        partitions: f.each(10_000, |at| m!(fetch_request::FetchPartition { partition: (at % f.wide().len()) as i32 }))
+    })] })).case("session").shows("wide"),
     |f| fetch(f, "empty", MANY).case("long poll"),
     |f| fetch(f, &format!("{:a<249}", absent(0)), MANY)
         .case("absent").refused(ErrorCode::UnknownTopicOrPartition),
