@@ -19,6 +19,8 @@ use super::probe;
 use crate::process;
 
 pub(crate) const REPLICAS: u32 = 3;
+pub(crate) const LATEST: i64 = -1;
+pub(crate) const EARLIEST: i64 = -2;
 /// Heap and collector as `kafka-server-start.sh` sets them.
 pub(crate) const JVM: &[&str] = &[
     "-Xmx1G",
@@ -98,8 +100,8 @@ impl System {
         }
     }
 
-    /// Returns the number of records that were ever written to a topic.
-    pub(crate) async fn record_count(&self, name: &str) -> Result<u64> {
+    /// Returns the sum of a topic's offsets at [`EARLIEST`] or [`LATEST`].
+    pub(crate) async fn offset_sum(&self, name: &str, at: i64) -> Result<u64> {
         let mut count = 0;
         for broker in self.bootstrap()?.split(',') {
             let led = (0..)
@@ -108,7 +110,7 @@ impl System {
             let ends = led.map(|(index, _)| {
                 ListOffsetsPartition::default()
                     .with_partition_index(index)
-                    .with_timestamp(-1)
+                    .with_timestamp(at)
             });
             let topic = ListOffsetsTopic::default()
                 .with_name(TopicName(name.to_owned().into()))

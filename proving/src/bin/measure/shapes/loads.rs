@@ -3,8 +3,9 @@
 use std::process::Stdio;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use tidelog_tests::kafka::java::QUICK;
+use tidelog_tests::wait;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::Command;
 use tokio::sync::watch;
@@ -12,6 +13,7 @@ use tokio::time::{sleep, timeout};
 
 use super::turn::{KEYED, QUIET, Rows, Turn};
 use crate::kafka::probe;
+use crate::kafka::system::{EARLIEST, LATEST};
 use crate::{machine, pace};
 
 const PATIENCE: Duration = Duration::from_mins(2);
@@ -67,7 +69,7 @@ pub(super) async fn java_reader(turn: &Turn<'_>) -> Result<Rows> {
 /// Sends 100 records a second, once `reader` has printed a line for each earlier record.
 pub(super) async fn beside_reader(turn: &Turn<'_>, mut reader: Command) -> Result<Rows> {
     let load = turn.prepare(1, &["--rate=100", "--linger-ms=0"]).await?;
-    let stored = turn.system.record_count(KEYED).await?;
+    let stored = turn.system.offset_sum(KEYED, LATEST).await?;
     let mut reader = reader
         .stdout(Stdio::piped())
         .stderr(Stdio::null())
@@ -97,5 +99,18 @@ pub(super) async fn at_retention(turn: &Turn<'_>) -> Result<Rows> {
     // Kafka deletes only whole segments, and allows no smaller ones.
     configs.extend(turn.program.is_none().then_some(("segment.bytes", 1024 * 1024)));
     turn.system.alter_topic(KEYED, &configs).await?;
-    turn.keyed(1, &[]).await
+    wait::until(
+        "a flood during which retention deletes",
+        5 * PATIENCE,
+        async || {
+            let before = turn.system.offset_sum(KEYED, EARLIEST).await?;
+            let rows = turn.keyed(1, &[]).await?;
+            ensure!(
+                before > 0 && turn.system.offset_sum(KEYED, EARLIEST).await? > before,
+                "it deleted nothing"
+            );
+            Ok(rows)
+        },
+    )
+    .await
 }
