@@ -1,4 +1,4 @@
-//! A client of SQS's JSON protocol. Each request goes to a random broker.
+//! A client of SQS's JSON protocol and of SNS. Each request goes to a random broker.
 
 use std::time::{Duration, Instant};
 
@@ -9,7 +9,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
-use super::request::{Key, request, request_at, status_and_body};
+use super::request::{Key, form_request, request, request_at, status_and_body};
 use crate::cluster::{Cluster, READY};
 
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
@@ -20,6 +20,17 @@ pub fn url(queue: &str) -> String {
 
 pub fn arn(queue: &str) -> String {
     format!("arn:aws:sqs:local:000000000000:{queue}")
+}
+
+pub fn topic_arn(topic: &str) -> String {
+    format!("arn:aws:sns:local:000000000000:{topic}")
+}
+
+/// Returns the contents of all elements of this name in a response of SNS, still escaped.
+pub fn elements<'a>(xml: &'a str, name: &str) -> Vec<&'a str> {
+    let (start, end) = (format!("<{name}>"), format!("</{name}>"));
+    let contents = xml.split(&start).skip(1).filter_map(|rest| rest.split_once(&end));
+    contents.map(|(content, _)| content).collect()
 }
 
 pub struct SqsClient {
@@ -63,10 +74,52 @@ impl SqsClient {
         }
     }
 
+    /// Like [`Self::request_text`], for the service `sns` or `sts`.
+    pub fn form_text(&self, service: &str, action: &str, parameters: &[(&str, &str)]) -> String {
+        form_request(self.key.as_ref(), service, action, parameters)
+    }
+
     /// Makes one attempt. Returns `None` after an error that SDKs retry, and fails after any other.
     pub async fn attempt(&self, action: &str, body: &Value) -> Result<Option<Value>> {
+        let response = self.exchange(action, &self.request_text(action, body)).await?;
+        // A broker that is killed may leave a part of the body.
+        Ok(response.and_then(|body| serde_json::from_str(&body).ok()))
+    }
+
+    /// Like [`Self::attempt`], for an action of SNS. Returns the response's XML.
+    pub async fn sns_attempt(&self, action: &str, parameters: &[(&str, &str)]) -> Result<Option<String>> {
+        let response = self
+            .exchange(action, &self.form_text("sns", action, parameters))
+            .await?;
+        Ok(response.filter(|xml| xml.contains(&format!("</{action}Response>"))))
+    }
+
+    /// Repeats a request as an SDK would.
+    pub async fn call(&self, action: &str, body: &Value) -> Result<Value> {
+        repeat(action, || self.attempt(action, body)).await
+    }
+
+    /// Like [`Self::call`], for an action of SNS. Returns the response's XML.
+    pub async fn sns(&self, action: &str, parameters: &[(&str, &str)]) -> Result<String> {
+        repeat(action, || self.sns_attempt(action, parameters)).await
+    }
+
+    /// Subscribes a queue to a topic, both by name. Returns the subscription's ARN.
+    pub async fn subscribe(&self, topic: &str, queue: &str, attributes: &[(&str, &str)]) -> Result<String> {
+        let (topic, queue) = (topic_arn(topic), arn(queue));
+        let names = (1..=attributes.len())
+            .map(|at| ["key", "value"].map(|part| format!("Attributes.entry.{at}.{part}")));
+        let names: Vec<_> = names.collect();
+        let mut parameters = vec![("TopicArn", &*topic), ("Protocol", "sqs"), ("Endpoint", &*queue)];
+        for ([key_name, value_name], (key, value)) in names.iter().zip(attributes) {
+            parameters.extend([(&**key_name, *key), (&**value_name, *value)]);
+        }
+        let response = self.sns("Subscribe", &parameters).await?;
+        Ok(elements(&response, "SubscriptionArn").concat())
+    }
+
+    async fn exchange(&self, action: &str, request: &str) -> Result<Option<String>> {
         let address = &self.addresses[rand::random_range(0..self.addresses.len())];
-        let request = self.request_text(action, body);
         let exchange = async {
             let mut socket = TcpStream::connect(address).await?;
             socket.write_all(request.as_bytes()).await?;
@@ -81,19 +134,20 @@ impl SqsClient {
             return Ok(None);
         };
         ensure!(status == 200, "{action} at {address} gets {status}: {body}");
-        // A broker that is killed may leave a part of the body.
-        Ok(serde_json::from_str(body).ok())
+        Ok(Some(body.to_owned()))
     }
+}
 
-    /// Repeats a request as an SDK would.
-    pub async fn call(&self, action: &str, body: &Value) -> Result<Value> {
-        let began = Instant::now();
-        loop {
-            if let Some(response) = self.attempt(action, body).await? {
-                return Ok(response);
-            }
-            ensure!(began.elapsed() < 2 * READY, "no broker answers {action}");
-            sleep(RETRY_PAUSE).await;
+async fn repeat<T, F: Future<Output = Result<Option<T>>>>(
+    action: &str,
+    attempt: impl Fn() -> F,
+) -> Result<T> {
+    let began = Instant::now();
+    loop {
+        if let Some(response) = attempt().await? {
+            return Ok(response);
         }
+        ensure!(began.elapsed() < 2 * READY, "no broker answers {action}");
+        sleep(RETRY_PAUSE).await;
     }
 }

@@ -1,12 +1,11 @@
-//! Writes and signs requests of SQS's JSON protocol. The tests of `broker-server` include this file
-//! too.
+//! Writes and signs requests of SQS's JSON protocol, and the forms of SNS and STS. The tests of
+//! `broker-server` include this file too.
 
 use ring::digest::{SHA256, digest};
 use ring::hmac;
 use serde_json::Value;
 
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
-const SIGNED_HEADERS: &str = "host;x-amz-date;x-amz-target";
 
 pub(crate) struct Key {
     pub(crate) id: String,
@@ -20,22 +19,62 @@ pub(crate) fn request(key: Option<&Key>, action: &str, body: &Value) -> String {
 
 /// Like [`request`], signed at this time.
 pub(crate) fn request_at(time: jiff::Timestamp, key: Option<&Key>, action: &str, body: &Value) -> String {
-    let (body, date) = (body.to_string(), time.strftime("%Y%m%dT%H%M%SZ").to_string());
-    let headers = format!("host:localhost\nx-amz-date:{date}\nx-amz-target:AmazonSQS.{action}\n");
-    let signature = key.map(|key| authorization(key, &date, &headers, &body));
+    let headers = format!("content-type:application/x-amz-json-1.0\nx-amz-target:AmazonSQS.{action}");
+    signed(time, key, "sqs", &headers, &body.to_string())
+}
+
+/// Returns a whole request of the Query protocol, for the service `sns` or `sts`.
+pub(crate) fn form_request(
+    key: Option<&Key>,
+    service: &str,
+    action: &str,
+    parameters: &[(&str, &str)],
+) -> String {
+    let version = if service == "sts" {
+        "2011-06-15"
+    } else {
+        "2010-03-31"
+    };
+    let mut body = format!("Action={action}&Version={version}");
+    for (name, value) in parameters {
+        body.extend(["&", name, "="]);
+        for byte in value.bytes() {
+            if byte.is_ascii_alphanumeric() {
+                body.push(byte.into());
+            } else {
+                body.extend(["%", &hex::encode_upper([byte])]);
+            }
+        }
+    }
+    let header = "content-type:application/x-www-form-urlencoded";
+    signed(jiff::Timestamp::now(), key, service, header, &body)
+}
+
+/// Adds the common headers to these lines, and a signature if there is a key.
+fn signed(time: jiff::Timestamp, key: Option<&Key>, service: &str, lines: &str, body: &str) -> String {
+    let date = time.strftime("%Y%m%dT%H%M%SZ").to_string();
+    let headers = format!("{lines}\nhost:localhost\nx-amz-date:{date}\n");
+    let signature = key.map(|key| authorization(key, service, &date, &headers, body));
     let head = format!(
-        "POST / HTTP/1.0\n{headers}{}content-type:application/x-amz-json-1.0\ncontent-length:{}\n\n",
+        "POST / HTTP/1.0\n{headers}{}content-length:{}\n\n",
         signature.unwrap_or_default(),
         body.len()
     );
-    head.replace('\n', "\r\n") + &body
+    head.replace('\n', "\r\n") + body
 }
 
-/// Returns the header line of Signature Version 4.
-fn authorization(key: &Key, date: &str, headers: &str, body: &str) -> String {
+/// Returns the header line of Signature Version 4. It covers every header but the content type.
+fn authorization(key: &Key, service: &str, date: &str, headers: &str, body: &str) -> String {
     let hash = |text: &str| hex::encode(digest(&SHA256, text.as_bytes()));
-    let canonical = format!("POST\n/\n\n{headers}\n{SIGNED_HEADERS}\n{}", hash(body));
-    let scope = format!("{}/local/sqs/aws4_request", &date[..8]);
+    let mut lines: Vec<_> = headers
+        .lines()
+        .filter(|line| !line.starts_with("content-type"))
+        .collect();
+    lines.sort_unstable();
+    let names: Vec<_> = lines.iter().filter_map(|line| line.split(':').next()).collect();
+    let (lines, names) = (lines.join("\n"), names.join(";"));
+    let canonical = format!("POST\n/\n\n{lines}\n\n{names}\n{}", hash(body));
+    let scope = format!("{}/local/{service}/aws4_request", &date[..8]);
     let text = format!("{ALGORITHM}\n{date}\n{scope}\n{}", hash(&canonical));
     let mut secret = format!("AWS4{}", key.secret).into_bytes();
     for part in scope.split('/').chain([text.as_str()]) {
@@ -43,7 +82,7 @@ fn authorization(key: &Key, date: &str, headers: &str, body: &str) -> String {
         secret = tag.as_ref().to_vec();
     }
     format!(
-        "authorization:{ALGORITHM} Credential={}/{scope}, SignedHeaders={SIGNED_HEADERS}, Signature={}\n",
+        "authorization:{ALGORITHM} Credential={}/{scope}, SignedHeaders={names}, Signature={}\n",
         key.id,
         hex::encode(secret)
     )
