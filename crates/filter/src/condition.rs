@@ -1,0 +1,247 @@
+//! One of the values that a policy lists for a key.
+
+use std::net::IpAddr;
+use std::ops::{Bound, RangeBounds as _};
+
+use crate::json::Json;
+
+/// Part of a text that one step compares, in bytes.
+pub(crate) const STEP_BYTES: usize = 16;
+/// Maximum number of a pattern's asterisks.
+const MAX_WILDCARDS: usize = 10;
+
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) enum Condition {
+    Null,
+    Flag(bool),
+    Range(Bound<f64>, Bound<f64>),
+    /// The texts between the asterisks of a pattern. An exact text is one part.
+    Text {
+        parts: Box<[Box<str>]>,
+        ignores_case: bool,
+    },
+    /// An address, and the number of its leading bits that count.
+    Network(IpAddr, u32),
+    Exists(bool),
+    NoneOf(Box<[Self]>),
+}
+
+/// The error is advice.
+type ParseResult = Result<Condition, &'static str>;
+
+impl Condition {
+    pub(crate) fn parse(value: &Json<'_>) -> ParseResult {
+        match value {
+            Json::Null => Ok(Self::Null),
+            Json::Flag(flag) => Ok(Self::Flag(*flag)),
+            Json::Number(number) => Ok(Self::equal_to(*number)),
+            Json::Text(text) => Ok(Self::text(&[text], false)),
+            Json::List(_) => Err("list strings, numbers, true, false, null or operators, and no arrays"),
+            Json::Object(_) => match operator(value)? {
+                ("anything-but", operand) => none_of(operand),
+                ("numeric", operand) => range(operand).ok_or(
+                    r#"give numeric a comparison such as [">", 0], or a rising range such as [">", 0, "<=", 5]"#,
+                ),
+                ("cidr", operand) => network(operand).ok_or("give cidr a network such as \"10.0.0.0/24\""),
+                ("exists", Json::Flag(exists)) => Ok(Self::Exists(*exists)),
+                ("exists", _) => Err("give exists true or false"),
+                (name @ ("prefix" | "suffix"), inner @ Json::Object(_)) => match operator(inner)? {
+                    ("equals-ignore-case", operand) => pattern(name, operand, true),
+                    _ => Err("give prefix and suffix a string, or equals-ignore-case"),
+                },
+                (name, operand) => pattern(name, operand, false),
+            },
+        }
+    }
+
+    const fn equal_to(number: f64) -> Self {
+        Self::Range(Bound::Included(number), Bound::Included(number))
+    }
+
+    fn text(parts: &[&str], ignores_case: bool) -> Self {
+        let kept = |part: &&str| {
+            if ignores_case {
+                folded(part).into()
+            } else {
+                (*part).into()
+            }
+        };
+        Self::Text {
+            parts: parts.iter().map(kept).collect(),
+            ignores_case,
+        }
+    }
+
+    /// Returns the number of values that it holds.
+    pub(crate) fn count(&self) -> usize {
+        match self {
+            Self::NoneOf(all) => all.len(),
+            _ => 1,
+        }
+    }
+
+    /// Returns an upper bound of the steps for comparing a text of this length.
+    pub(crate) fn steps(&self, text_bytes: usize) -> usize {
+        match self {
+            Self::Text {
+                ignores_case: true, ..
+            } => 1 + text_bytes,
+            Self::Text { parts, .. } if parts.len() > 2 => parts.len() + text_bytes / 4,
+            Self::Text { parts, .. } => {
+                1 + text_bytes.min(parts.iter().map(|part| part.len()).sum()) / STEP_BYTES
+            }
+            Self::NoneOf(all) => all.iter().map(|one| one.steps(text_bytes)).sum(),
+            _ => 1,
+        }
+    }
+
+    /// Compares a value that is neither an array nor an object.
+    pub(crate) fn matches(&self, value: &Json<'_>) -> bool {
+        match (self, value) {
+            (Self::Null, Json::Null) => true,
+            (Self::Flag(wanted), Json::Flag(flag)) => wanted == flag,
+            (Self::Range(low, high), Json::Number(number)) => (*low, *high).contains(number),
+            (Self::Text { parts, ignores_case }, Json::Text(text)) if *ignores_case => {
+                fits(parts, &folded(text))
+            }
+            (Self::Text { parts, .. }, Json::Text(text)) => fits(parts, text),
+            (Self::Network(network, bits), Json::Text(text)) => is_within(text, *network, *bits),
+            (Self::Exists(exists), _) => *exists,
+            (Self::NoneOf(all), _) => !all.iter().any(|one| one.matches(value)),
+            _ => false,
+        }
+    }
+}
+
+fn folded(text: &str) -> String {
+    text.chars().flat_map(char::to_lowercase).collect()
+}
+
+fn fits(parts: &[Box<str>], text: &str) -> bool {
+    let [first, middle @ .., last] = parts else {
+        return parts.iter().all(|whole| **whole == *text);
+    };
+    let inner = text
+        .strip_prefix(&**first)
+        .and_then(|rest| rest.strip_suffix(&**last));
+    let behind = |rest: &'_ str, part: &str| rest.find(part).map(|at| at + part.len());
+    inner
+        .and_then(|inner| {
+            middle
+                .iter()
+                .try_fold(inner, |rest, part| Some(&rest[behind(rest, part)?..]))
+        })
+        .is_some()
+}
+
+fn is_within(text: &str, network: IpAddr, bits: u32) -> bool {
+    let shared_bits = match (text.get(..46).unwrap_or(text).parse(), network) {
+        (Ok(IpAddr::V4(own)), IpAddr::V4(other)) => (own.to_bits() ^ other.to_bits()).leading_zeros(),
+        (Ok(IpAddr::V6(own)), IpAddr::V6(other)) => (own.to_bits() ^ other.to_bits()).leading_zeros(),
+        _ => return false,
+    };
+    shared_bits >= bits
+}
+
+fn operator<'a>(object: &'a Json<'a>) -> Result<(&'a str, &'a Json<'a>), &'static str> {
+    match object {
+        Json::Object(members) if members.len() == 1 => Ok((&members[0].0, &members[0].1)),
+        _ => Err("give each operator an object of its own"),
+    }
+}
+
+fn pattern(operator: &str, operand: &Json<'_>, ignores_case: bool) -> ParseResult {
+    Ok(match (operator, operand) {
+        ("prefix", Json::Text(text)) => Condition::text(&[text, ""], ignores_case),
+        ("suffix", Json::Text(text)) => Condition::text(&["", text], ignores_case),
+        ("equals-ignore-case", Json::Text(text)) => Condition::text(&[text], true),
+        ("wildcard", Json::Text(text)) => wildcard(text)?,
+        ("prefix" | "suffix" | "equals-ignore-case" | "wildcard", _) => {
+            return Err("give prefix, suffix, equals-ignore-case and wildcard a string");
+        }
+        _ => {
+            return Err(
+                "use the operators prefix, suffix, equals-ignore-case and wildcard, or outside \
+                        anything-but also numeric, cidr and exists",
+            );
+        }
+    })
+}
+
+fn wildcard(text: &str) -> ParseResult {
+    let (mut parts, mut part, mut characters) = (Vec::new(), String::new(), text.chars());
+    while let Some(character) = characters.next() {
+        match character {
+            '*' if (part.is_empty() && !parts.is_empty()) || parts.len() == MAX_WILDCARDS => {
+                return Err("give a wildcard at most 10 asterisks, and no two in a row");
+            }
+            '*' => parts.push(std::mem::take(&mut part).into()),
+            '\\' => part.push(
+                (characters.next().filter(|escaped| matches!(escaped, '*' | '\\')))
+                    .ok_or("escape only an asterisk or a backslash in a wildcard")?,
+            ),
+            _ => part.push(character),
+        }
+    }
+    parts.push(part.into());
+    Ok(Condition::Text {
+        parts: parts.into(),
+        ignores_case: false,
+    })
+}
+
+fn none_of(operand: &Json<'_>) -> ParseResult {
+    const ADVICE: &str = "give anything-but strings, numbers, or an operator with strings that are not empty";
+    let (name, operand) = match operand {
+        Json::Object(_) => operator(operand).map(|(name, inner)| (Some(name), inner))?,
+        _ => (None, operand),
+    };
+    let items = match operand {
+        Json::List(items) => items,
+        single => std::slice::from_ref(single),
+    };
+    let excluded = |item: &Json<'_>| match (name, items.first(), item) {
+        (Some("prefix" | "suffix"), _, Json::Text(text)) if text.is_empty() => Err(ADVICE),
+        (Some(name), ..) => pattern(name, item, false),
+        (None, Some(Json::Text(_)), Json::Text(_)) | (None, Some(Json::Number(_)), Json::Number(_)) => {
+            Condition::parse(item)
+        }
+        _ => Err(ADVICE),
+    };
+    let all: Box<[_]> = items.iter().map(excluded).collect::<Result<_, _>>()?;
+    (!all.is_empty()).then_some(Condition::NoneOf(all)).ok_or(ADVICE)
+}
+
+fn range(operand: &Json<'_>) -> Option<Condition> {
+    let Json::List(terms) = operand else { return None };
+    let bound = |given: &str, sign: &str, number: f64| match given.strip_prefix(sign)? {
+        "" => Some(Bound::Excluded(number)),
+        "=" => Some(Bound::Included(number)),
+        _ => None,
+    };
+    match &terms[..] {
+        [Json::Text(sign), Json::Number(number)] if sign == "=" => Some(Condition::equal_to(*number)),
+        [Json::Text(sign), Json::Number(number)] => {
+            let (low, high) = (bound(sign, ">", *number), bound(sign, "<", *number));
+            let open = |bound: Option<_>| bound.unwrap_or(Bound::Unbounded);
+            low.or(high).map(|_| Condition::Range(open(low), open(high)))
+        }
+        [
+            Json::Text(above),
+            Json::Number(low),
+            Json::Text(below),
+            Json::Number(high),
+        ] if low < high => Some(Condition::Range(
+            bound(above, ">", *low)?,
+            bound(below, "<", *high)?,
+        )),
+        _ => None,
+    }
+}
+
+fn network(operand: &Json<'_>) -> Option<Condition> {
+    let Json::Text(text) = operand else { return None };
+    let (address, bits) = text.split_once('/')?;
+    let (address, bits): (IpAddr, u32) = (address.parse().ok()?, bits.parse().ok()?);
+    (bits <= if address.is_ipv4() { 32 } else { 128 }).then_some(Condition::Network(address, bits))
+}
