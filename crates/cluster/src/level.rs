@@ -192,6 +192,8 @@ pub(crate) fn check_edit(image: &ClusterImage, edit: &routing::Edit) -> Result<(
 fn needs_sixth(edit: &routing::Edit) -> Option<&'static str> {
     match edit {
         routing::Edit::SetPolicy(_) | routing::Edit::DeletePolicy(_) => Some("a policy"),
+        routing::Edit::Annotate(..) | routing::Edit::Subscribe(..) => Some("SNS"),
+        routing::Edit::DeclareExchange(_, exchange) if exchange.is_sns() => Some("SNS"),
         routing::Edit::DeclareExchange(_, exchange) if exchange.is_from_plugin() => {
             Some(exchange.type_name())
         }

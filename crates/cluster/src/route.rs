@@ -8,15 +8,17 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidelog_filter::{Attribute, Matcher, OutOfSteps};
 use tidelog_types::setting::queue::MAX_TIME_TO_LIVE;
 use tidelog_types::{ErrorCode, PartitionIndex, QueueId, Refusal, UserName};
 
 use crate::image::{ClusterImage, TopicImage};
 use crate::queue::QueueImage;
 use crate::queue::filter::{fits, words};
+use crate::routing::sns::Subscription;
 use crate::routing::{
     Arguments, Binding, DeadLetterExchange, Destination, Exchange, ExchangeKind, ExchangeName, HASH_STEPS,
-    MAX_NAME_BYTES, MemoryQueueId, Table, Value, Vhost, fnv, header_steps, pattern_steps, topic_of,
+    MAX_NAME_BYTES, MemoryQueueId, Table, Value, Vhost, fnv, header_steps, pattern_steps, sns, topic_of,
 };
 use crate::subscription::stopped_for;
 
@@ -98,6 +100,26 @@ pub fn delay_in(header: &Value) -> Option<Duration> {
 }
 
 impl Route {
+    /// Returns the route to these stored queues.
+    pub fn of(stored: Vec<StoredTarget>) -> Self {
+        let mut route = Self {
+            stored,
+            ..Self::default()
+        };
+        route.merge_sharers();
+        route
+    }
+
+    /// Leaves one target for each topic in `stored`.
+    fn merge_sharers(&mut self) {
+        self.stored
+            .sort_unstable_by_key(|target| (target.topic.id, target.queue.id));
+        self.stored.dedup_by_key(|target| target.queue.id);
+        let mut last = None;
+        let is_further = |target: &mut StoredTarget| last.replace(target.topic.id) == Some(target.topic.id);
+        self.sharers = self.stored.extract_if(.., is_further).collect();
+    }
+
     /// True if one of the stored queues sends its dead letters on.
     pub fn forwards_dead(&self) -> bool {
         let mut targets = self.stored.iter().chain(&self.sharers);
@@ -220,6 +242,63 @@ pub fn route(
     Walk::new(image, envelope, origin, rights).run(&first, vhost)
 }
 
+/// Returns the subscriptions of an SNS topic that take a message. The caller checks the right to
+/// publish.
+pub fn subscribers(
+    image: &ClusterImage,
+    topic: &ExchangeName,
+    message: &mut Matcher<'_>,
+    rights: Rights<'_>,
+) -> Result<Vec<Arc<Subscription>>, OutOfSteps> {
+    let mut takers = Vec::new();
+    for subscription in image.routing.subscriptions(topic) {
+        if subscription.takes(message)? && !is_stopped(image, &subscription.binding, rights) {
+            takers.push(Arc::clone(subscription));
+        }
+    }
+    Ok(takers)
+}
+
+/// Returns the queues that a message would reach. At an SNS topic, its first key stands for its
+/// body, and its headers for its attributes.
+pub fn preview(
+    image: &ClusterImage,
+    vhost: &Vhost,
+    envelope: Envelope<'_>,
+    rights: Rights<'_>,
+) -> Result<Vec<Destination>, Refusal> {
+    let name = vhost.exchange(envelope.exchange);
+    if image.routing.sns_topic(&name).is_none() {
+        let route = route(image, vhost, envelope, Origin::DeadLetter, rights)?;
+        let stored = route
+            .stored
+            .iter()
+            .chain(&route.sharers)
+            .map(|one| Destination::Queue(one.queue.id));
+        return Ok(stored
+            .chain(route.memory.iter().copied().map(Destination::Memory))
+            .collect());
+    }
+    let headers = (envelope.headers)();
+    let typed: Vec<_> = headers.values().map(sns::as_attribute).collect();
+    let attributes = headers
+        .keys()
+        .zip(&typed)
+        .map(|(name, (data_type, text))| Attribute {
+            name,
+            data_type,
+            value: text.as_bytes(),
+        });
+    let body = envelope.keys.first().copied().unwrap_or_default();
+    let mut message = Matcher::new(body, attributes.collect(), sns::MAX_FILTER_STEPS);
+    let all = subscribers(image, &name, &mut message, rights).map_err(|_| sns::too_costly(&name))?;
+    Ok(all.iter().map(|one| Destination::Queue(one.queue)).collect())
+}
+
+fn is_stopped(image: &ClusterImage, binding: &Arc<Binding>, rights: Rights<'_>) -> bool {
+    stopped_for(image, binding).is_some_and(|user| rights(Need::Exemption(user)).is_err())
+}
+
 fn check_entry(image: &ClusterImage, vhost: &Vhost, name: &ExchangeName) -> Result<(), Refusal> {
     let local = vhost.local(name.as_str());
     match image.routing.exchange(name) {
@@ -264,7 +343,11 @@ pub fn authorize_dead_letters(
     let exchange = target.vhost.exchange(&target.exchange);
     match &target.key {
         Some(key) if exchange.is_default() => find_queue(image, &target.vhost, key, rights).map(drop),
-        _ => rights(Need::Name(exchange.as_str())),
+        _ => {
+            rights(Need::Name(exchange.as_str()))?;
+            let topic = image.routing.sns_topic(&exchange);
+            topic.map_or(Ok(()), |_| Err(sns::only_through_sns(&exchange)))
+        }
     }
 }
 
@@ -385,6 +468,10 @@ impl<'a> Walk<'a> {
         let Some(exchange) = image.routing.exchange(name) else {
             return Ok(());
         };
+        // An error keeps a dead letter in its queue, while an empty route would drop it.
+        if exchange.is_sns() {
+            return Err(sns::only_through_sns(name));
+        }
         if exchange.is_delayed()
             && self.route.origin != Origin::Delayed
             && let Some(time) = self.header(DELAY_HEADER).and_then(delay_in)
@@ -395,7 +482,7 @@ impl<'a> Walk<'a> {
         if let Some(table) = image.routing.table(name) {
             match exchange.kind {
                 ExchangeKind::Direct => self.by_keys(table)?,
-                ExchangeKind::Fanout => self.follow(table.all())?,
+                ExchangeKind::Fanout | ExchangeKind::Sns => self.follow(table.all())?,
                 ExchangeKind::Topic => {
                     self.by_keys(table)?;
                     self.by_patterns(table)?;
@@ -469,7 +556,7 @@ impl<'a> Walk<'a> {
     }
 
     fn is_stopped(&self, binding: &Arc<Binding>) -> bool {
-        stopped_for(self.image, binding).is_some_and(|user| (self.rights)(Need::Exemption(user)).is_err())
+        is_stopped(self.image, binding, self.rights)
     }
 
     fn by_keys(&mut self, table: &'a Table) -> Result<(), Refusal> {
@@ -552,17 +639,7 @@ impl<'a> Walk<'a> {
                 Err(_) => route.suspended.push(Arc::clone(queue)),
             }
         }
-        route
-            .stored
-            .sort_unstable_by_key(|target| (target.topic.id, target.queue.id));
-        route.stored.dedup_by_key(|target| target.queue.id);
-        let mut last = None;
-        route.sharers = route
-            .stored
-            .extract_if(.., |target| {
-                last.replace(target.topic.id) == Some(target.topic.id)
-            })
-            .collect();
+        route.merge_sharers();
         route.memory.sort_unstable();
         route.memory.dedup();
         // Unlike a publisher, a queue has the only copy, and can keep it.

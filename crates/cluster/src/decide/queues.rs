@@ -15,8 +15,8 @@ use crate::queue::configs::{
     DEAD_LETTER_TOPIC, DELIVERY_LIMIT, KEEP_AT_LIMIT, MAX_LOCKS, RETENTION_HOLD, check_name,
 };
 use crate::queue::{
-    MAX_MOVE_TASKS, MAX_NOTES_BYTES, MAX_QUEUE_TOPICS, MoveState, MoveTask, QueueExtras, QueueImage,
-    QueueOwner, QueueSettings, QueueTopic,
+    MAX_MOVE_TASKS, MAX_NOTES_BYTES, MAX_QUEUE_TOPICS, MoveState, MoveTask, POLICY_NOTE, QueueExtras,
+    QueueImage, QueueOwner, QueueSettings, QueueTopic, notes_fit,
 };
 
 /// Deleting one of these configs gives a declared queue its declared value back. With the general
@@ -78,7 +78,7 @@ pub(super) fn create(image: &ClusterImage, index: MetadataIndex, create: &Create
             ..QueueExtras::default()
         },
     };
-    check_notes(&queue)?;
+    check_notes(image, &queue)?;
     add_topics(image, &mut queue, &create.topics)?;
     check_dead_letter_topic(image, &queue, true)?;
     set_owner(image, &mut queue, create.extras.owner.as_deref());
@@ -130,9 +130,10 @@ fn set_owner(image: &ClusterImage, queue: &mut QueueImage, caller: Option<&Queue
     queue.extras.owner = caller.filter(|_| needs_owner).cloned();
 }
 
-fn check_notes(queue: &QueueImage) -> Result<(), Refusal> {
+fn check_notes(image: &ClusterImage, queue: &QueueImage) -> Result<(), Refusal> {
     let notes = queue.extras.notes.iter();
-    if notes.map(|(name, value)| name.len() + value.len()).sum::<usize>() <= MAX_NOTES_BYTES {
+    let notes = notes.map(|(name, value)| (name.as_str(), value.as_str()));
+    if notes_fit(notes, (image.feature_level >= SIXTH).then_some(POLICY_NOTE)) {
         return Ok(());
     }
     let text = format!(
@@ -203,7 +204,7 @@ pub(super) fn alter(image: &ClusterImage, index: MetadataIndex, alter: &AlterQue
     let notes = &mut queue.extras.notes;
     notes.retain(|name, _| !alter.extras.remove_notes.contains(name));
     notes.extend(alter.extras.set_notes.clone());
-    check_notes(&queue)?;
+    check_notes(image, &queue)?;
     if let Some(task) = &alter.extras.move_task {
         note_move(&mut queue, task)?;
     }

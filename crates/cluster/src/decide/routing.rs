@@ -12,11 +12,12 @@ use crate::ids::BrokerIncarnation;
 use crate::image::{ClusterImage, MetadataIndex};
 use crate::level::{self, SIXTH};
 use crate::outcome::CommandOutput;
-use crate::queue::QueueImage;
-use crate::route::{StoredTarget, check_load};
+use crate::queue::{MAX_NOTES_BYTES, QueueImage, notes_fit};
+use crate::route::{MAX_STORED_TARGETS, StoredTarget, check_load};
+use crate::routing::sns::{self, Subscription};
 use crate::routing::{
-    AlterRouting, Binding, Consumer, Destination, Edit, EditRequest, Entry, Exchange, ExchangeName, Key,
-    Policy, Stamp,
+    AlterRouting, Arguments, Binding, Consumer, Destination, Edit, EditRequest, Entry, Exchange,
+    ExchangeName, Key, Policy, Stamp,
 };
 use crate::subscription::{Status, status, stopped_for};
 
@@ -104,7 +105,12 @@ pub fn check_edit(
     match &request.edit {
         Edit::DeclareExchange(name, exchange) => check.declare_exchange(name, exchange),
         Edit::DeleteExchange { name, if_unused } => check.delete_exchange(name, *if_unused),
-        Edit::Bind(binding) if takes_over(image, request, binding) => check.take_over(binding),
+        Edit::Bind(binding) if image.routing.sns_topic(&binding.source).is_some() => {
+            Err(sns::only_through_sns(&binding.source))
+        }
+        Edit::Bind(binding) | Edit::Subscribe(binding, _) if takes_over(image, request, binding) => {
+            check.take_over(binding)
+        }
         Edit::Bind(binding) => {
             stored(Key::Binding(Arc::clone(binding))).map_or_else(|| check.bind(binding), Ok)
         }
@@ -127,6 +133,10 @@ pub fn check_edit(
         Edit::Touch(queue) => check.queue(*queue).map(|_| EditEffect::Change),
         Edit::SetPolicy(policy) => check.set_policy(policy),
         Edit::DeletePolicy(id) => Ok(check.removal(&Key::Policy(id.clone()))),
+        Edit::Annotate(name, changes) => check.annotate(name, changes),
+        Edit::Subscribe(binding, seen) => {
+            stored(Key::Binding(Arc::clone(binding))).map_or_else(|| check.subscribe(binding, *seen), Ok)
+        }
     }
 }
 
@@ -167,6 +177,21 @@ fn apply(draft: &mut Draft, request: &EditRequest) {
         Edit::DeleteExchange { name, .. } => draft.delete_exchange(&name),
         Edit::Bind(binding) => draft.extend(vec![Change::RoutingSet(Entry::Binding(binding), stamp)]),
         Edit::Unbind(binding) => draft.unbind(vec![binding]),
+        Edit::Subscribe(binding, _) => {
+            if let Some(old) = replaced(&draft.image, &binding).filter(|old| old.binding != binding) {
+                draft.remove(Key::Binding(Arc::clone(&old.binding)));
+            }
+            draft.extend(vec![Change::RoutingSet(Entry::Binding(binding), stamp)]);
+        }
+        Edit::Annotate(name, changes) => {
+            let routing = &draft.image.routing;
+            let known = routing.exchange(&name).cloned();
+            if let Some((mut topic, stamp)) = known.zip(routing.stamp(&Key::Exchange(name.clone())).cloned())
+            {
+                topic.arguments = sns::changed(&topic.arguments, &changes);
+                draft.extend(vec![Change::RoutingSet(Entry::Exchange(name, topic), stamp)]);
+            }
+        }
         Edit::DeleteQueue {
             queue,
             topic_deleted_ms,
@@ -179,6 +204,26 @@ fn apply(draft: &mut Draft, request: &EditRequest) {
         Edit::Release(id) => draft.release(id),
         Edit::Touch(queue) => draft.touch(queue),
     }
+}
+
+/// Returns the subscription that has the topic and the queue of a binding.
+fn replaced(image: &ClusterImage, binding: &Binding) -> Option<Arc<Subscription>> {
+    match binding.destination {
+        Destination::Queue(queue) => image.routing.subscription(&binding.source, queue).cloned(),
+        _ => None,
+    }
+}
+
+/// Refuses the attributes and tags of an SNS topic if they are too large.
+fn check_notes(name: &ExchangeName, arguments: &Arguments) -> Result<(), Refusal> {
+    let texts = arguments
+        .iter()
+        .filter_map(|(name, value)| Some((name.as_str(), value.as_str()?)));
+    if notes_fit(texts, Some(sns::TOPIC_POLICY)) {
+        return Ok(());
+    }
+    let text = format!("the tags and attributes of topic \"{name}\" would exceed {MAX_NOTES_BYTES} bytes");
+    Err(Refusal::new(ErrorCode::InvalidRequest, text).with_advice("remove some tags, or shorten them"))
 }
 
 fn ended(owner: BrokerIncarnation) -> Refusal {
@@ -216,7 +261,68 @@ impl Check<'_> {
             return Ok(EditEffect::NoneSince(routing.declared_at(name)));
         }
         vhost.check_unreserved("exchange", local)?;
+        if exchange.is_sns() {
+            check_notes(name, &exchange.arguments)?;
+        }
         self.addition(Space::Exchanges, 1)
+    }
+
+    fn sns_topic(&self, name: &ExchangeName) -> Result<&Exchange, Refusal> {
+        self.image
+            .routing
+            .sns_topic(name)
+            .ok_or_else(|| sns::no_topic(name.as_str()))
+    }
+
+    fn annotate(&self, name: &ExchangeName, changes: &Arguments) -> Result<EditEffect, Refusal> {
+        let old = &self.sns_topic(name)?.arguments;
+        let new = sns::changed(old, changes);
+        check_notes(name, &new)?;
+        Ok(if new == *old {
+            EditEffect::NoneSince(self.image.index)
+        } else {
+            EditEffect::Change
+        })
+    }
+
+    fn subscribe(&self, binding: &Arc<Binding>, seen: Option<MetadataIndex>) -> Result<EditEffect, Refusal> {
+        let (routing, topic) = (&self.image.routing, &binding.source);
+        self.sns_topic(topic)?;
+        let new = Subscription::of(binding).ok_or_else(|| sns::only_through_sns(topic))?;
+        self.queue(new.queue)?;
+        let old = replaced(self.image, binding);
+        let stamp = old
+            .as_ref()
+            .and_then(|old| routing.stamp(&Key::Binding(Arc::clone(&old.binding))));
+        if stamp.map(|stamp| stamp.index) != seen {
+            return Err(sns::just_changed());
+        }
+        let others = || {
+            routing
+                .subscriptions(topic)
+                .filter(|other| other.queue != new.queue)
+        };
+        let full = |most: usize, what: &str| {
+            let text = format!("topic \"{topic}\" already has {most} {what}");
+            Err(Refusal::new(ErrorCode::PolicyViolation, text)
+                .with_advice("remove some, or use a second topic"))
+        };
+        if others().count() >= MAX_STORED_TARGETS {
+            return full(MAX_STORED_TARGETS, "subscriptions");
+        }
+        if new.has_filter() && others().filter(|other| other.has_filter()).count() >= sns::MAX_FILTERS {
+            return full(sns::MAX_FILTERS, "subscriptions with a filter policy");
+        }
+        let own = old
+            .as_ref()
+            .filter(|_| stamp.is_some_and(|stamp| stamp.creator == self.request.user));
+        match binding
+            .weight()
+            .saturating_sub(own.map_or(0, |old| old.binding.weight()))
+        {
+            0 => Ok(EditEffect::Change),
+            more => self.addition(Space::Bindings, more),
+        }
     }
 
     fn delete_exchange(&self, name: &ExchangeName, if_unused: bool) -> Result<EditEffect, Refusal> {
@@ -267,7 +373,10 @@ impl Check<'_> {
         match &binding.destination {
             Destination::Queue(id) => StoredTarget::of(self.image, self.queue(*id)?).map(drop)?,
             Destination::Memory(id) => self.owns(id.owner)?,
-            Destination::Exchange(name) => self.exchange(name).map(drop)?,
+            Destination::Exchange(name) if self.exchange(name)?.is_sns() => {
+                return Err(sns::only_through_sns(name));
+            }
+            Destination::Exchange(_) => {}
         }
         check_load(self.image, binding, kind)?;
         self.addition(Space::Bindings, binding.weight())

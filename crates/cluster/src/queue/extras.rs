@@ -11,12 +11,23 @@ use crate::routing::{Governance, QueueDeclaration};
 
 /// Maximum size of a queue's notes, names and values together, in bytes.
 pub const MAX_NOTES_BYTES: usize = 8 * 1024;
+/// The note with a queue's access policy. From level 6, it has a limit of its own.
+pub(crate) const POLICY_NOTE: &str = "sqs.Policy";
 /// The note that marks the queue of a delayed exchange. Clients cannot set it.
 pub const DELAY_NOTE: &str = "holds-delays";
 /// Number of move tasks that a queue remembers.
 pub const MAX_MOVE_TASKS: usize = 10;
 /// Time without a report after which a move task has lost its broker, in milliseconds.
 const ABANDONED_MS: i64 = 60_000;
+
+/// True if notes are within [`MAX_NOTES_BYTES`]. The one named `apart` may be as long again.
+pub(crate) fn notes_fit<'a>(notes: impl Iterator<Item = (&'a str, &'a str)>, apart: Option<&str>) -> bool {
+    let sizes = notes.map(|(name, value)| match value.len() {
+        bytes if Some(name) == apart && bytes <= MAX_NOTES_BYTES => 0,
+        bytes => name.len() + bytes,
+    });
+    sizes.sum::<usize>() <= MAX_NOTES_BYTES
+}
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct QueueExtras {
@@ -99,6 +110,13 @@ pub enum MoveState {
     Cancelled,
     Completed,
     Failed,
+}
+
+impl QueueExtras {
+    /// True if an SQS client has stored an access policy, which grants nothing.
+    pub fn has_access_policy(&self) -> bool {
+        self.notes.contains_key(POLICY_NOTE)
+    }
 }
 
 impl MoveState {

@@ -43,7 +43,7 @@ struct HeaderRule {
 }
 
 impl Binding {
-    pub(crate) fn size_bytes(&self) -> usize {
+    pub fn size_bytes(&self) -> usize {
         self.key.len() + size_bytes(&self.arguments)
     }
 

@@ -10,8 +10,8 @@ use super::exchange::Exchange;
 use super::memory_id::MemoryQueueId;
 use super::names::{ExchangeName, MAX_NAME_BYTES, Vhost};
 use super::policy::{Policy, PolicyId};
-use super::value::size_bytes;
-use crate::ids::BrokerIncarnation;
+use super::value::{Arguments, size_bytes};
+use crate::ids::{BrokerIncarnation, MetadataIndex};
 
 /// See [`crate::Command::AlterRouting`].
 ///
@@ -64,13 +64,19 @@ pub enum Edit {
     /// Adds or replaces a policy, and applies it to the queues that exist.
     SetPolicy(Arc<Policy>),
     DeletePolicy(PolicyId),
+    /// Sets attributes and tags of an SNS topic. A void value removes one.
+    Annotate(ExchangeName, Arguments),
+    /// Adds or replaces a queue's subscription to an SNS topic in one step, so that it misses no
+    /// message. The index is that of the subscription which the sender has seen.
+    Subscribe(Arc<Binding>, Option<MetadataIndex>),
 }
 
 impl EditRequest {
     /// Returns an upper bound of the encoded size.
     pub fn size_bytes(&self) -> usize {
         let content = match &self.edit {
-            Edit::Bind(binding) | Edit::Unbind(binding) => binding.size_bytes(),
+            Edit::Bind(binding) | Edit::Unbind(binding) | Edit::Subscribe(binding, _) => binding.size_bytes(),
+            Edit::Annotate(_, changes) => size_bytes(changes),
             Edit::SetPolicy(policy) => policy.pattern.as_str().len() + size_bytes(&policy.definition),
             Edit::DeclareExchange(_, exchange) => size_bytes(&exchange.arguments),
             _ => 0,

@@ -33,6 +33,8 @@ pub enum ExchangeKind {
     Headers,
     /// Gives a message to one binding, by a hash. A binding's key is its weight.
     ConsistentHash,
+    /// An [SNS topic](super::sns). No AMQP client can declare one.
+    Sns,
 }
 
 impl ExchangeKind {
@@ -43,7 +45,15 @@ impl ExchangeKind {
             Self::Topic => "topic",
             Self::Headers => "headers",
             Self::ConsistentHash => "x-consistent-hash",
+            Self::Sns => "sns",
         }
+    }
+
+    /// Like parsing, also for the kind that only SNS declares.
+    pub fn stored(name: &str) -> Option<Self> {
+        (name == Self::Sns.name())
+            .then_some(Self::Sns)
+            .or_else(|| name.parse().ok())
     }
 }
 
@@ -151,6 +161,10 @@ impl Exchange {
     /// True if 1.0.0 cannot store it.
     pub(crate) fn is_from_plugin(&self) -> bool {
         self.is_delayed() || self.kind == ExchangeKind::ConsistentHash
+    }
+
+    pub fn is_sns(&self) -> bool {
+        self.kind == ExchangeKind::Sns
     }
 
     /// Returns the header that is hashed in place of the routing key.

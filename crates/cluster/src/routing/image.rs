@@ -11,6 +11,7 @@ use super::exchange::Exchange;
 use super::memory_id::MemoryQueueId;
 use super::names::{ExchangeName, RESERVED, Vhost};
 use super::policy::{Policy, PolicyId, PolicyTarget};
+use super::sns::Subscription;
 use super::table::Table;
 use super::value::Arguments;
 use crate::holdings::Holdings;
@@ -114,7 +115,9 @@ impl RoutingImage {
 
     /// Returns the policy that applies to an exchange.
     pub fn policy_of(&self, name: &ExchangeName) -> Option<Arc<Policy>> {
-        let exchange = self.exchange(name).filter(|_| !self.policies.is_empty())?;
+        let exchange = self
+            .exchange(name)
+            .filter(|own| !self.policies.is_empty() && !own.is_sns())?;
         let vhost = exchange.vhost.clone().or_else(|| self.built_in_vhost(name))?;
         let (policy, _) = self
             .policies_for(&vhost, vhost.local(name.as_str()), PolicyTarget::Exchange)
@@ -186,6 +189,26 @@ impl RoutingImage {
             arguments: Arguments::new(),
         };
         self.by_destination.of_from(destination, Arc::new(first))
+    }
+
+    /// Returns an exchange that is an SNS topic.
+    pub fn sns_topic(&self, name: &ExchangeName) -> Option<&Exchange> {
+        self.exchange(name).filter(|exchange| exchange.is_sns())
+    }
+
+    /// Returns an SNS topic's subscriptions, ordered by the ids of their queues.
+    pub fn subscriptions(&self, topic: &ExchangeName) -> impl Iterator<Item = &Arc<Subscription>> + use<'_> {
+        let table = self.sns_topic(topic).and(self.table(topic));
+        table.into_iter().flat_map(|table| table.subscriptions.values())
+    }
+
+    pub fn subscription(&self, topic: &ExchangeName, queue: QueueId) -> Option<&Arc<Subscription>> {
+        let destination = Destination::Queue(queue);
+        let binding = self.later_bindings_to(&destination, topic.clone(), "").next()?;
+        self.sns_topic(topic)
+            .and(self.table(topic))?
+            .subscriptions
+            .get(binding)
     }
 
     pub fn consumer(&self, id: ConsumerId) -> Option<&Consumer> {

@@ -91,7 +91,7 @@ impl Load {
         let steps = &self.steps;
         1 + match kind {
             ExchangeKind::Direct => 1 + steps.by_key(),
-            ExchangeKind::Fanout => steps.peak(Class::Fanout),
+            ExchangeKind::Fanout | ExchangeKind::Sns => steps.peak(Class::Fanout),
             ExchangeKind::ConsistentHash => HASH_STEPS * steps.peak(Class::Fanout),
             ExchangeKind::Topic => 1 + steps.by_key() + KEY_WORDS + steps.by_stems(),
             ExchangeKind::Headers => steps.peak(Class::Headers),
@@ -103,7 +103,7 @@ impl Load {
         match kind {
             ExchangeKind::Direct => all.min(copies.by_key()),
             ExchangeKind::Topic => all.min(copies.peak(Class::Key) + copies.by_stems()),
-            ExchangeKind::Fanout | ExchangeKind::Headers => all,
+            ExchangeKind::Fanout | ExchangeKind::Headers | ExchangeKind::Sns => all,
             ExchangeKind::ConsistentHash => 1,
         }
     }

@@ -10,6 +10,7 @@
 //! - `exchange`, `binding`, `declaration`, `dead_letters`: the things that clients declare
 //! - `policy`, `pattern`: arguments by a pattern of names; `governance`: their effect on one queue
 //! - `edit`: the command; `entry`: the stored parts; `image`, `table`: the state and its indexes
+//! - [`sns`]: SNS's topics and subscriptions, as exchanges and bindings
 //! - `load`: the most work that an exchange's bindings can cause
 //!
 //! [`crate::route`] finds a message's queues, and [`crate::spread`] says when a change counts.
@@ -28,6 +29,7 @@ mod names;
 mod pattern;
 mod policy;
 mod refusals;
+pub mod sns;
 mod table;
 mod value;
 

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use super::binding::Binding;
 use super::load::Load;
-use crate::maps::Groups;
+use super::sns::Subscription;
+use crate::maps::{Groups, OrdMap};
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Table {
@@ -13,6 +14,8 @@ pub(crate) struct Table {
     patterns: Groups<Arc<str>, Arc<str>>,
     pub(super) count: usize,
     load: Load,
+    /// Only an SNS topic reads these.
+    pub(super) subscriptions: OrdMap<Arc<Binding>, Arc<Subscription>>,
 }
 
 impl Table {
@@ -25,6 +28,11 @@ impl Table {
             self.count - 1
         };
         self.by_key.set(Arc::clone(key), Arc::clone(binding), is_present);
+        match Subscription::of(binding) {
+            Some(new) if is_present => drop(self.subscriptions.insert(Arc::clone(binding), Arc::new(new))),
+            Some(_) => drop(self.subscriptions.remove(binding)),
+            None => {}
+        }
         let is_alone = self.by_key.count(key) == usize::from(is_present);
         self.load.set(binding, stem(key), is_alone, is_present);
         if let Some(stem) = stem(key) {

@@ -9,12 +9,14 @@ use bytes::Bytes;
 use prost::Message;
 use tidelog_cluster::routing::{
     AlterRouting, Binding, Consumer, ConsumerId, Destination, Edit, EditRequest, Entry, Exchange,
-    ExchangeName, MemoryQueueId, NamePattern, Policy, PolicyId, Stamp, Subscriber, Vhost,
+    ExchangeKind, ExchangeName, MemoryQueueId, NamePattern, Policy, PolicyId, Stamp, Subscriber, Vhost,
 };
 use tidelog_cluster::{BrokerIncarnation, Change, MetadataIndex};
 use tidelog_proto::storage::v1 as pb;
 use tidelog_proto::storage::v1::binding_record::Destination as Target;
-use tidelog_proto::storage::v1::routing_edit::{DeleteExchange, DeletePolicy, DeleteQueue, Kind};
+use tidelog_proto::storage::v1::routing_edit::{
+    Annotate, DeleteExchange, DeletePolicy, DeleteQueue, Kind, Subscribe,
+};
 use tidelog_proto::storage::v1::routing_record::{Entry as Record, Sequence};
 use tidelog_types::{BrokerEpoch, GroupId, QueueId};
 
@@ -143,6 +145,14 @@ fn edit_to(request: &EditRequest) -> pb::RoutingEdit {
         Edit::Evict(id) => Kind::Evict(consumer_id_to(*id)),
         Edit::Claim(id, name) => Kind::Claim(claim_to(*id, name)),
         Edit::Release(id) => Kind::Release(memory_to(*id)),
+        Edit::Annotate(name, changes) => Kind::Annotate(Annotate {
+            name: name.to_string(),
+            changes: arguments_to(changes),
+        }),
+        Edit::Subscribe(binding, seen) => Kind::Subscribe(Subscribe {
+            binding: Some(binding_to(binding)),
+            seen: seen.map(|index| index.0),
+        }),
         Edit::Touch(queue) => Kind::Touch(queue_to(*queue)),
         Edit::SetPolicy(policy) => Kind::SetPolicy(policy_to(policy)),
         Edit::DeletePolicy(id) => Kind::DeletePolicy(DeletePolicy {
@@ -178,6 +188,11 @@ fn edit_from(message: pb::RoutingEdit) -> Result<EditRequest, DecodeError> {
         Kind::Evict(id) => Edit::Evict(consumer_id_from(id)?),
         Kind::Claim(claim) => claim_from(claim, Edit::Claim)?,
         Kind::Release(id) => Edit::Release(memory_from(id)?),
+        Kind::Annotate(own) => Edit::Annotate(ExchangeName::new(own.name), arguments_from(own.changes)),
+        Kind::Subscribe(own) => Edit::Subscribe(
+            binding_from(own.binding.unwrap_or_default())?,
+            own.seen.map(MetadataIndex),
+        ),
         Kind::Touch(queue) => Edit::Touch(queue_from(&queue)?),
         Kind::SetPolicy(policy) => Edit::SetPolicy(policy_from(policy)?),
         Kind::DeletePolicy(id) => Edit::DeletePolicy(PolicyId {
@@ -239,10 +254,7 @@ fn exchange_from<T>(
     variant: fn(ExchangeName, Exchange) -> T,
 ) -> Result<T, DecodeError> {
     let exchange = Exchange {
-        kind: record
-            .kind
-            .parse()
-            .map_err(|_| DecodeError::Field("exchange type"))?,
+        kind: ExchangeKind::stored(&record.kind).ok_or(DecodeError::Field("exchange type"))?,
         durable: record.durable,
         auto_delete: record.auto_delete,
         internal: record.internal,

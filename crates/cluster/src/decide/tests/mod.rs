@@ -18,6 +18,7 @@ mod routing;
 mod security;
 mod shares;
 mod sick;
+mod sns;
 
 use tidelog_types::{
     BrokerEpoch, BrokerId, ClusterId, DirectoryId, ErrorCode, LeaderEpoch, PartitionIndex,

@@ -2,6 +2,7 @@
 
 use tidelog_cluster::queue::{QueueExtras, QueueImage, QueueSettings};
 use tidelog_cluster::routing::Value;
+use tidelog_cluster::routing::sns::Terms;
 use tidelog_cluster::{ClusterImage, Command, CommandOutput, Outcome};
 use tidelog_types::space::Space;
 use tidelog_types::{ErrorCode, Refusal};
@@ -134,4 +135,39 @@ fn stored_policy_and_plugin_exchange_keep_their_meaning() {
     queue.set_policies(vec![(&*policy).into()]);
     let read = codec::queue::image_from(codec::queue::image_to(&queue)).unwrap();
     assert_eq!((read.settings.max_length, &read), (Some(7), &queue));
+}
+
+#[test]
+fn stored_sns_edits_keep_their_meaning() {
+    let (topic, queue) = (
+        Vhost::default().exchange("t"),
+        QueueId::from_slice(&[1; 16]).unwrap(),
+    );
+    let terms = Terms {
+        is_raw: true,
+        filter: Some("{}".to_owned()),
+        redrive: Some(("spare".parse().unwrap(), queue)),
+        ..Terms::default()
+    };
+    let edits = [
+        Edit::DeclareExchange(topic.clone(), Exchange::of(ExchangeKind::Sns)),
+        Edit::Annotate(topic.clone(), [("tag.a".to_owned(), Value::Void)].into()),
+        Edit::Subscribe(terms.binding(topic, queue), Some(MetadataIndex(7))),
+    ];
+    let requests = edits.map(|edit| EditRequest {
+        vhost: Vhost::default(),
+        user: None,
+        subscriber: None,
+        edit,
+    });
+    let command = Command::AlterRouting(AlterRouting {
+        sender: owner_from(1, 5).unwrap(),
+        sequence: 9,
+        edits: requests.into(),
+    });
+    let stored = include_str!("../../../fixtures/sns-v1.hex").trim();
+    assert_eq!(hex::encode(command::to_bytes(&command)), stored);
+    let bytes = hex::decode(stored).unwrap();
+    assert_eq!(command::from_bytes(&bytes).unwrap(), command);
+    assert!(command::from_bytes(&bytes[..bytes.len() - 1]).is_err());
 }

@@ -1,0 +1,124 @@
+//! Tests of SNS's topics and subscriptions.
+
+use tidelog_filter::{Matcher, Scope};
+use tidelog_types::QueueId;
+
+use super::routing::{binding, named};
+use super::*;
+use crate::queue::MAX_NOTES_BYTES;
+use crate::route::{self, Envelope, Origin};
+use crate::routing::sns::{MAX_FILTERS, TOPIC_POLICY, Terms};
+use crate::routing::{Arguments, Destination, Edit, Exchange, ExchangeKind, Fault, Key, Value, Vhost};
+use crate::testing::arguments;
+
+fn with_topic() -> Log {
+    let mut log = Log::with_brokers(3);
+    log.edit(
+        1,
+        Edit::DeclareExchange(named("placed"), Exchange::of(ExchangeKind::Sns)),
+    )
+    .unwrap();
+    log
+}
+
+fn only(store: &str) -> Terms {
+    Terms {
+        filter: Some(format!(r#"{{"store":["{store}"]}}"#)),
+        scope: Scope::Body,
+        ..Terms::default()
+    }
+}
+
+impl Log {
+    fn subscription_edit(&self, queue: QueueId, terms: &Terms) -> Edit {
+        let routing = &self.image.routing;
+        let old = routing.subscription(&named("placed"), queue);
+        let seen = old.and_then(|old| routing.stamp(&Key::Binding(old.binding.clone())));
+        Edit::Subscribe(
+            terms.binding(named("placed"), queue),
+            seen.map(|stamp| stamp.index),
+        )
+    }
+
+    fn subscribe(&mut self, queue: QueueId, terms: &Terms) -> Result<(), Fault> {
+        self.edit(1, self.subscription_edit(queue, terms))
+    }
+
+    fn takers(&self, store: &str) -> Vec<QueueId> {
+        let body = format!(r#"{{"store":"{store}"}}"#);
+        let mut message = Matcher::new(&body, Vec::new(), 100_000);
+        let all = route::subscribers(&self.image, &named("placed"), &mut message, &|_| Ok(()));
+        all.unwrap().iter().map(|one| one.queue).collect()
+    }
+}
+
+#[test]
+fn change_replaces_the_subscription_that_its_sender_saw() {
+    let mut log = with_topic();
+    let queue = log.declare(1, false, &[]);
+    log.subscribe(queue, &only("north")).unwrap();
+    assert_eq!([log.takers("north"), log.takers("south")], [vec![queue], vec![]]);
+    let [first, late] = ["south", "west"].map(|store| log.subscription_edit(queue, &only(store)));
+    log.edit(1, first.clone()).unwrap();
+    assert_eq!(
+        [log.edit(1, first), log.edit(1, late)],
+        [Ok(()), Err(Fault::Locked)]
+    );
+    assert_eq!([log.takers("north"), log.takers("south")], [vec![], vec![queue]]);
+    assert_eq!(log.image.routing.binding_count(&named("placed")), 1);
+}
+
+#[test]
+fn topic_with_all_its_filters_still_changes_them() {
+    let mut log = with_topic();
+    let queues: Vec<_> = (1..=MAX_FILTERS as u32 + 1)
+        .map(|number| log.declare(number, false, &[]))
+        .collect();
+    let results: Vec<_> = queues
+        .iter()
+        .map(|queue| log.subscribe(*queue, &only("north")))
+        .collect();
+    assert_eq!(results[MAX_FILTERS - 1..], [Ok(()), Err(Fault::Precondition)]);
+    log.subscribe(queues[0], &only("south")).unwrap();
+    log.subscribe(queues[MAX_FILTERS], &Terms::default()).unwrap();
+    assert_eq!(log.takers("south").len(), 2);
+}
+
+#[test]
+fn amqp_reaches_no_topic_and_loses_no_letter_there() {
+    let mut log = with_topic();
+    let queue = Destination::Queue(log.declare(1, false, &[]));
+    for wrong in [
+        binding("placed", "", queue),
+        binding("amq.fanout", "", Destination::Exchange(named("placed"))),
+    ] {
+        assert_eq!(log.edit(1, Edit::Bind(wrong.into())), Err(Fault::Precondition));
+    }
+    assert!(Exchange::new(&Vhost::default(), "x", "sns", &Arguments::new()).is_err());
+    let envelope = Envelope {
+        exchange: "placed",
+        keys: &[""],
+        headers: &Arguments::new,
+    };
+    for origin in [Origin::Client, Origin::DeadLetter] {
+        assert!(route::route(&log.image, &Vhost::default(), envelope, origin, &|_| Ok(())).is_err());
+    }
+}
+
+#[test]
+fn policy_has_its_room_beside_the_tags() {
+    let mut log = with_topic();
+    let long = Value::from("a".repeat(MAX_NOTES_BYTES - 10).as_str());
+    let mut set = |name, value: &Value| {
+        log.edit(
+            1,
+            Edit::Annotate(named("placed"), arguments(&[(name, value.clone())])),
+        )
+    };
+    let results = [set(TOPIC_POLICY, &long), set("tag.a", &long), set("tag.b", &long)];
+    assert_eq!(results, [Ok(()), Ok(()), Err(Fault::Precondition)]);
+    assert_eq!(
+        [set("tag.a", &Value::Void), set("tag.b", &long)],
+        [Ok(()), Ok(())]
+    );
+}

@@ -1,0 +1,193 @@
+//! SNS's topics and subscriptions. A topic is an exchange whose arguments are its attributes and
+//! tags. A subscription is a binding to a stored queue, whose arguments are its attributes.
+
+use std::sync::{Arc, OnceLock};
+
+use tidelog_filter::{Matcher, OutOfSteps, Policy, Scope};
+use tidelog_types::{ErrorCode, GroupId, QueueId, Refusal};
+
+use super::binding::{Binding, Destination};
+use super::names::ExchangeName;
+use super::value::{Arguments, Value};
+
+/// Maximum number of a topic's subscriptions that have a filter policy. Matches AWS.
+pub const MAX_FILTERS: usize = 200;
+/// Maximum work of a topic's filters for one message, in steps of [`Matcher`].
+pub const MAX_FILTER_STEPS: usize = 10_000_000;
+/// Begins the name of each argument of a topic that is a tag.
+pub const TAG_PREFIX: &str = "tag.";
+/// The argument of a topic with its access policy, which has a size limit of its own.
+pub const TOPIC_POLICY: &str = "Policy";
+
+const PROTOCOL: &str = "Protocol";
+const RAW: &str = "RawMessageDelivery";
+const FILTER: &str = "FilterPolicy";
+const SCOPE: &str = "FilterPolicyScope";
+const REDRIVE_NAME: &str = "RedrivePolicy";
+const REDRIVE_ID: &str = "RedriveQueueId";
+
+/// The attributes of a subscription.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Terms {
+    /// True if the queue gets messages without an envelope.
+    pub is_raw: bool,
+    pub filter: Option<String>,
+    pub scope: Scope,
+    /// The queue for the copies that the subscribed one refuses. Its id decides, so a new queue of
+    /// that name inherits nothing.
+    pub redrive: Option<(GroupId, QueueId)>,
+}
+
+impl Terms {
+    pub fn binding(&self, topic: ExchangeName, queue: QueueId) -> Arc<Binding> {
+        let redrive = self.redrive.as_ref();
+        let arguments = [
+            (PROTOCOL, Some("sqs".to_owned())),
+            (RAW, self.is_raw.then(|| "true".to_owned())),
+            (FILTER, self.filter.clone()),
+            (
+                SCOPE,
+                (self.scope == Scope::Body).then(|| self.scope.name().to_owned()),
+            ),
+            (REDRIVE_NAME, redrive.map(|(name, _)| name.to_string())),
+            (REDRIVE_ID, redrive.map(|(_, id)| id.0.to_string())),
+        ];
+        let given = arguments.into_iter();
+        let given = given.filter_map(|(name, text)| Some((name.to_owned(), Value::Text(text?.into()))));
+        Arc::new(Binding {
+            source: topic,
+            destination: Destination::Queue(queue),
+            key: "".into(),
+            arguments: given.collect(),
+        })
+    }
+}
+
+/// A binding of an SNS topic. Its filter is parsed for its first message, so no command depends on
+/// the parser.
+#[derive(Debug)]
+pub struct Subscription {
+    pub binding: Arc<Binding>,
+    pub queue: QueueId,
+    filter: OnceLock<Option<Policy>>,
+}
+
+impl PartialEq for Subscription {
+    fn eq(&self, other: &Self) -> bool {
+        self.binding == other.binding
+    }
+}
+
+impl Eq for Subscription {}
+
+impl Subscription {
+    /// Returns `None` for a binding that [`Terms::binding`] cannot have made.
+    pub(crate) fn of(binding: &Arc<Binding>) -> Option<Self> {
+        let Destination::Queue(queue) = binding.destination else {
+            return None;
+        };
+        binding.arguments.contains_key(PROTOCOL).then(|| Self {
+            binding: Arc::clone(binding),
+            queue,
+            filter: OnceLock::new(),
+        })
+    }
+
+    fn text(&self, name: &str) -> Option<&str> {
+        self.binding.arguments.get(name)?.as_str()
+    }
+
+    fn scope(&self) -> Scope {
+        self.text(SCOPE).and_then(Scope::named).unwrap_or_default()
+    }
+
+    pub fn is_raw(&self) -> bool {
+        self.binding.arguments.contains_key(RAW)
+    }
+
+    pub fn has_filter(&self) -> bool {
+        self.binding.arguments.contains_key(FILTER)
+    }
+
+    pub fn redrive_queue(&self) -> Option<QueueId> {
+        self.text(REDRIVE_ID)?.parse().ok().map(QueueId)
+    }
+
+    pub fn terms(&self) -> Terms {
+        let name = self.text(REDRIVE_NAME).and_then(|name| name.parse().ok());
+        Terms {
+            is_raw: self.is_raw(),
+            filter: self.text(FILTER).map(str::to_owned),
+            scope: self.scope(),
+            redrive: name.zip(self.redrive_queue()),
+        }
+    }
+
+    /// True if the message passes the filter. A filter that this version cannot parse takes all.
+    pub(crate) fn takes(&self, message: &mut Matcher<'_>) -> Result<bool, OutOfSteps> {
+        let text = || self.text(FILTER).unwrap_or_default();
+        if self.filter.get().is_none() {
+            message.charge_parsing(text().len())?;
+        }
+        let parse = || Policy::parse(text(), self.scope()).ok().flatten();
+        let filter = self.filter.get_or_init(parse).as_ref();
+        filter.map_or(Ok(true), |filter| message.matches(filter))
+    }
+}
+
+/// Returns a topic's arguments after a change, in which a void value removes one.
+pub(crate) fn changed(arguments: &Arguments, changes: &Arguments) -> Arguments {
+    let mut all = arguments.clone();
+    all.extend(changes.clone());
+    all.retain(|_, value| *value != Value::Void);
+    all
+}
+
+/// Refuses a message or a binding that does not come through SNS.
+pub(crate) fn only_through_sns(topic: &ExchangeName) -> Refusal {
+    let text =
+        format!("exchange '{topic}' is an SNS topic, which only SNS's clients can publish or subscribe to");
+    Refusal::new(ErrorCode::InvalidRequest, text).with_advice("use another exchange, or an SNS client")
+}
+
+pub fn no_topic(name: &str) -> Refusal {
+    Refusal::new(
+        ErrorCode::ResourceNotFound,
+        format!("topic \"{name}\" does not exist"),
+    )
+    .with_advice("check its ARN, or create it")
+}
+
+pub fn just_changed() -> Refusal {
+    let text = "another request has just changed the subscription";
+    Refusal::new(ErrorCode::DuplicateResource, text).with_advice("retry")
+}
+
+pub fn too_costly(topic: &ExchangeName) -> Refusal {
+    let text = format!(
+        "the filter policies of topic \"{topic}\" take more than {MAX_FILTER_STEPS} steps for this message"
+    );
+    Refusal::new(ErrorCode::PolicyViolation, text)
+        .with_advice("shorten the arrays and texts that they read, or filter by attributes")
+}
+
+/// Returns the type and the value of the attribute that a header stands for.
+pub(crate) fn as_attribute(header: &Value) -> (&'static str, String) {
+    match header {
+        Value::Integer(_) | Value::Float(_) => ("Number", header.to_string()),
+        Value::List(items) => {
+            let json = |item: &Value| {
+                item.as_str()
+                    .map_or_else(|| item.to_string(), |text| format!("{text:?}"))
+            };
+            (
+                "String.Array",
+                format!("[{}]", items.iter().map(json).collect::<Vec<_>>().join(",")),
+            )
+        }
+        _ => (
+            "String",
+            header.as_str().map_or_else(|| header.to_string(), str::to_owned),
+        ),
+    }
+}
