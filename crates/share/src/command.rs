@@ -108,6 +108,8 @@ pub enum Request {
     /// Reports the ends of logs that no scan watches, so that their new records are counted.
     /// Replies with [`Reply::Changed`].
     LogEnds(Vec<(TopicIdPartition, Offset)>),
+    /// Counts so many copies that never reached the queue's topic. Replies with [`Reply::Changed`].
+    CountRefused(u32),
     /// Replies with [`Reply::Peek`].
     Peek(Peek),
     /// Releases the records that workers of this name have locked. Replies with

@@ -27,10 +27,12 @@ pub enum DropReason {
     SickBroker,
     /// The connection of an exclusive queue was closed, because its queues took too much memory.
     MemoryLimit,
+    /// The queue could never store its copy of a message that an SNS topic has confirmed.
+    CopyRefused,
 }
 
 impl DropReason {
-    pub const ALL: [Self; 16] = [
+    pub const ALL: [Self; 17] = [
         Self::Rejected,
         Self::Expired,
         Self::MaxLength,
@@ -47,6 +49,7 @@ impl DropReason {
         Self::LetterFailed,
         Self::SickBroker,
         Self::MemoryLimit,
+        Self::CopyRefused,
     ];
 
     /// Returns the name in responses and metrics.
@@ -68,6 +71,7 @@ impl DropReason {
             Self::LetterFailed => "letter_failed",
             Self::SickBroker => "sick_broker",
             Self::MemoryLimit => "memory_limit",
+            Self::CopyRefused => "copy_refused",
         }
     }
 
@@ -94,6 +98,10 @@ impl DropReason {
             Self::MemoryLimit => (
                 "the exclusive queues of its connection took too much memory",
                 "consume faster, limit its length, or use a queue that is not exclusive",
+            ),
+            Self::CopyRefused => (
+                "it refused copies from an SNS topic",
+                "remove the cause that the brokers' logs name, and give the subscription a RedrivePolicy",
             ),
             Self::ListFull => ("it had too many dead ones", "redrive or discard those sooner"),
             Self::NoRoute => ("its dead-letter exchange had no queue for them", "bind one"),

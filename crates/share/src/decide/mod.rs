@@ -33,10 +33,11 @@ mod take_over;
 use tidelog_cluster::queue::QueueSettings;
 use tidelog_types::Refusal;
 
-use self::decision::Builder;
 pub use self::decision::Decision;
+use self::decision::{Builder, Exit};
 pub(crate) use self::decision::{Context, Note};
 use crate::command::{Command, DeadAction, Effect, Reply, Request, Task};
+use crate::drops::DropReason;
 use crate::ids::RequestId;
 use crate::refusals;
 
@@ -119,6 +120,10 @@ fn respond<'a>(
             Reply::History(context.queue.meter.history(context.started, context.at.now))
         }
         Request::LogEnds(ends) => Reply::Changed(builder.count_unscanned(ends)),
+        Request::CountRefused(copies) => {
+            builder.leave((*copies).into(), Exit::Drop(DropReason::CopyRefused));
+            Reply::Changed((*copies).into())
+        }
         Request::Peek(peek) => Reply::Peek(describe::peek(builder.context, *peek)?),
         Request::FreeLocks(worker) => Reply::Changed(builder.free_locks(settings, worker)),
         Request::Inspect(partition, offset) => {

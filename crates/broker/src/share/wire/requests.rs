@@ -77,6 +77,7 @@ pub(super) fn to(request: Request) -> Wire {
             delayed: peek.states.delayed,
             acquired: peek.states.acquired,
         }),
+        Request::CountRefused(copies) => Wire::CountRefused(copies),
         Request::FreeLocks(worker) => Wire::FreeLocks(worker.to_string()),
         Request::LogEnds(ends) => Wire::LogEnds(list_to(ends, position_to)),
         Request::Inspect(partition, offset) => Wire::Inspect(position_to((partition, offset))),
@@ -142,6 +143,7 @@ pub(super) fn from(request: Wire) -> Option<Request> {
                 limit: peek.limit,
             })
         }
+        Wire::CountRefused(copies) => Request::CountRefused(copies),
         Wire::FreeLocks(worker) => Request::FreeLocks(worker.into()),
         Wire::LogEnds(ends) => Request::LogEnds(list_from(&ends, position_from)?),
         Wire::Inspect(at) => {

@@ -105,6 +105,7 @@ fn requests() -> Vec<Request> {
         }),
         Request::FreeLocks("billing".into()),
         Request::LogEnds(vec![at]),
+        Request::CountRefused(3),
         Request::Inspect(at.0, at.1),
         Request::ListDead { from: None, limit: 7 },
         Request::ListOpen { from: at, limit: 7 },
