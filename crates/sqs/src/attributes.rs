@@ -7,9 +7,11 @@ use serde_json::{Map, Value as Json, json};
 
 use crate::error::{Error, ErrorKind};
 use crate::limits::{MAX_DELAY_SECONDS, MAX_MESSAGE_BYTES, MAX_VISIBILITY_SECONDS, MAX_WAIT_SECONDS, QUOTED};
-use crate::names;
+use crate::{iam, names};
 
-/// Maximum length of a policy, in bytes.
+pub(crate) const NOT_ENCRYPTED: &str =
+    "this server does not encrypt stored messages; encrypt its disks instead";
+/// Maximum length of a policy for redrives, in bytes.
 const MAX_POLICY_BYTES: usize = 4096;
 const MAX_SOURCE_QUEUES: usize = 10;
 const DEFAULT_RECEIVE_COUNT: u32 = 10;
@@ -50,6 +52,7 @@ pub enum Value {
     Number(u64),
     Flag(bool),
     Word(&'static str),
+    Text(String),
     /// The ARN of the queue with this name.
     Arn(String),
     Redrive {
@@ -79,7 +82,6 @@ impl Attribute {
 
     /// Parses a value that a client sets.
     pub fn parse(self, text: &str) -> Result<Value, Error> {
-        let not_encrypted = "this server does not encrypt stored messages; encrypt its disks instead";
         let parsed = match self {
             Self::DelaySeconds => number(text, 0..=MAX_DELAY_SECONDS),
             Self::MaximumMessageSize => number(text, 1024..=MAX_MESSAGE_BYTES),
@@ -87,7 +89,7 @@ impl Attribute {
             Self::ReceiveMessageWaitTimeSeconds => number(text, 0..=MAX_WAIT_SECONDS),
             Self::VisibilityTimeout => number(text, 0..=MAX_VISIBILITY_SECONDS),
             Self::KmsDataKeyReusePeriodSeconds => number(text, 60..=86_400),
-            Self::FifoQueue | Self::ContentBasedDeduplication => flag(text),
+            Self::FifoQueue | Self::ContentBasedDeduplication | Self::SqsManagedSseEnabled => flag(text),
             Self::DeduplicationScope => word(text, ["queue", "messageGroup"]),
             Self::FifoThroughputLimit => word(text, ["perQueue", "perMessageGroupId"]),
             Self::Policy | Self::KmsMasterKeyId | Self::RedrivePolicy | Self::RedriveAllowPolicy
@@ -105,11 +107,8 @@ impl Attribute {
                  sourceQueueArns"
                     .to_owned()
             }),
-            Self::SqsManagedSseEnabled if flag(text) == Ok(Value::Flag(false)) => Ok(Value::Flag(false)),
-            Self::SqsManagedSseEnabled | Self::KmsMasterKeyId => Err(not_encrypted.to_owned()),
-            Self::Policy => {
-                Err("this server does not evaluate IAM policies; grant rights with `tidelog acl add`".into())
-            }
+            Self::KmsMasterKeyId => Err(NOT_ENCRYPTED.to_owned()),
+            Self::Policy => iam::canonical(text).map(Value::Text),
             _ => {
                 let text = format!("attribute {} can only be read; leave it out", self.name());
                 return Err(Error::new(ErrorKind::InvalidAttributeName, text));
@@ -133,6 +132,7 @@ impl Value {
             Self::Number(number) => number.to_string(),
             Self::Flag(flag) => flag.to_string(),
             Self::Word(word) => (*word).to_owned(),
+            Self::Text(text) => text.clone(),
             Self::Arn(queue) => names::arn(region, queue),
             Self::Redrive {
                 target,
@@ -153,33 +153,33 @@ impl Value {
     }
 }
 
-fn number(text: &str, range: RangeInclusive<u32>) -> Result<Value, String> {
+pub(crate) fn number(text: &str, range: RangeInclusive<u32>) -> Result<Value, String> {
     let found = text.parse::<u32>().ok().filter(|number| range.contains(number));
     let found = found.map(|number| Value::Number(number.into()));
     found.ok_or_else(|| format!("use a number from {} to {}", range.start(), range.end()))
 }
 
-fn flag(text: &str) -> Result<Value, String> {
+pub(crate) fn flag(text: &str) -> Result<Value, String> {
     let parsed = text.to_ascii_lowercase().parse();
     parsed
         .map(Value::Flag)
         .map_err(|_| "use true or false".to_owned())
 }
 
-fn word(text: &str, words: [&'static str; 2]) -> Result<Value, String> {
+pub(crate) fn word(text: &str, words: [&'static str; 2]) -> Result<Value, String> {
     let found = words.into_iter().find(|word| *word == text).map(Value::Word);
     found.ok_or_else(|| format!("use {}", words.join(" or ")))
 }
 
 /// Leaves out null members, which templates write for those that they do not set.
-fn object(text: &str) -> Option<Map<String, Json>> {
+pub(crate) fn object(text: &str) -> Option<Map<String, Json>> {
     let text = Some(text).filter(|text| text.len() <= MAX_POLICY_BYTES)?;
     let mut members: Map<_, _> = serde_json::from_str(text).ok()?;
     members.retain(|_, value| !value.is_null());
     Some(members)
 }
 
-fn queue_of(arn: &Json) -> Option<String> {
+pub(crate) fn queue_of(arn: &Json) -> Option<String> {
     names::in_arn(arn.as_str()?).map(str::to_owned)
 }
 

@@ -12,7 +12,7 @@ use crate::limits::{
 };
 use crate::message::{self, MessageAttribute, MessageAttributes, TRACE_HEADER, is_text};
 use crate::names;
-use crate::params::Params;
+use crate::params::{Fields, Node, Params};
 use crate::request::{Entry, NewMessage, Page, QueueAction, Receive, Request, Selection, Tags, Visibility};
 
 /// Maximum length of a group's or a deduplication id, and of a tag's key, in characters.
@@ -116,7 +116,8 @@ fn batch<T>(
     params: &mut Params,
     decode: fn(&mut Params) -> Result<T, Error>,
 ) -> Result<Vec<Entry<T>>, Error> {
-    let entries = batch_entries(action, params)?.into_iter();
+    let items = params.list("Entries", &format!("{}RequestEntry", action.name()))?;
+    let entries = batch_entries(params, items)?.into_iter();
     let entries = entries.map(|(id, mut params)| Entry {
         id,
         content: decode(&mut params).and_then(|content| params.finish().map(|()| content)),
@@ -124,8 +125,7 @@ fn batch<T>(
     Ok(entries.collect())
 }
 
-fn batch_entries(action: Action, params: &mut Params) -> Result<Vec<(String, Params)>, Error> {
-    let items = params.list("Entries", &format!("{}RequestEntry", action.name()))?;
+pub(crate) fn batch_entries(params: &Params, items: Vec<Node>) -> Result<Vec<(String, Params)>, Error> {
     if items.is_empty() {
         let text = "the batch has no entries; send at least one";
         return Err(Error::new(ErrorKind::EmptyBatchRequest, text));
@@ -194,7 +194,7 @@ fn new_message(params: &mut Params) -> Result<NewMessage, Error> {
     Ok(new)
 }
 
-fn token(params: &mut Params, name: &str) -> Result<Option<String>, Error> {
+pub(crate) fn token(params: &mut Params, name: &str) -> Result<Option<String>, Error> {
     match params.text(name)? {
         Some(id)
             if id.is_empty()
@@ -217,9 +217,17 @@ fn message_attributes(
     form_name: &str,
 ) -> Result<MessageAttributes, Error> {
     let given = params.map(json_name, [form_name, "Name"])?;
-    if given.len() > MAX_MESSAGE_ATTRIBUTES {
+    typed_attributes(params, given, MAX_MESSAGE_ATTRIBUTES)
+}
+
+pub(crate) fn typed_attributes(
+    params: &Params,
+    given: Fields,
+    most: usize,
+) -> Result<MessageAttributes, Error> {
+    if given.len() > most {
         return Err(Error::invalid(format!(
-            "the message has {} attributes, but at most 10 are allowed; move some into its body",
+            "the message has {} attributes, but at most {most} are allowed; move some into its body",
             given.len()
         )));
     }
@@ -296,19 +304,24 @@ fn attribute_names(params: &mut Params) -> Result<Vec<Attribute>, Error> {
 }
 
 fn tags(params: &mut Params, json_name: &str) -> Result<Tags, Error> {
-    let mut tags = Tags::new();
-    for (key, node) in params.map(json_name, ["Tag", "Key"])? {
-        let value = node.into_text(&key)?;
-        check_tag(&key, &value)?;
-        tags.insert(key, value);
-    }
+    let tags = checked_tags(params.map(json_name, ["Tag", "Key"])?)?;
     if tags.len() > MAX_TAGS {
         return Err(Error::invalid("the request has more than 50 tags; remove some"));
     }
     Ok(tags)
 }
 
-fn check_tag(key: &str, value: &str) -> Result<(), Error> {
+pub(crate) fn checked_tags(given: Fields) -> Result<Tags, Error> {
+    let mut tags = Tags::new();
+    for (key, node) in given {
+        let value = node.into_text(&key)?;
+        check_tag(&key, &value)?;
+        tags.insert(key, value);
+    }
+    Ok(tags)
+}
+
+pub(crate) fn check_tag(key: &str, value: &str) -> Result<(), Error> {
     if key.is_empty() || key.chars().count() > MAX_ID_LENGTH || !is_text(key) {
         return Err(Error::bad_value(
             "a tag's key",
@@ -327,6 +340,13 @@ fn check_tag(key: &str, value: &str) -> Result<(), Error> {
 }
 
 fn page(params: &mut Params) -> Result<Page, Error> {
+    Ok(Page {
+        after: next_token(params)?,
+        max_results: params.number("MaxResults", 1..=MAX_LISTED_QUEUES)?,
+    })
+}
+
+pub(crate) fn next_token(params: &mut Params) -> Result<Option<String>, Error> {
     let after = |token: String| {
         let name = STANDARD
             .decode(&token)
@@ -334,10 +354,8 @@ fn page(params: &mut Params) -> Result<Page, Error> {
             .and_then(|name| String::from_utf8(name).ok());
         name.ok_or_else(|| Error::bad_value("NextToken", &token, "that of the previous response"))
     };
-    Ok(Page {
-        after: params.text("NextToken")?.map(after).transpose()?,
-        max_results: params.number("MaxResults", 1..=MAX_LISTED_QUEUES)?,
-    })
+    let token = params.text("NextToken")?.filter(|token| !token.is_empty());
+    token.map(after).transpose()
 }
 
 fn source(params: &mut Params) -> Result<String, Error> {

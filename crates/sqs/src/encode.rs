@@ -6,6 +6,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
 use crate::action::Action;
+use crate::error::ErrorKind;
 use crate::message::{MessageAttribute, md5_of_attributes, md5_of_body};
 use crate::output::{Members, Part};
 use crate::request::Entry;
@@ -90,9 +91,7 @@ fn batch<'a, T>(
                 successful.push(Part::Struct(all));
             }
             Err(error) => {
-                all.push(("SenderFault", Part::Flag(error.kind.is_sender_fault())));
-                all.push(("Code", Part::text(error.kind.code())));
-                all.push(("Message", Part::text(&error.message)));
+                all.extend(failure(error.kind, &error.message));
                 failed.push(Part::Struct(all));
             }
         }
@@ -100,6 +99,15 @@ fn batch<'a, T>(
     vec![
         ("Successful", Part::List(name, successful)),
         ("Failed", Part::List("BatchResultErrorEntry", failed)),
+    ]
+}
+
+/// Returns the members of a batch's failed entry, apart from its id.
+pub(crate) fn failure(kind: ErrorKind, message: &str) -> Members<'_> {
+    vec![
+        ("SenderFault", Part::Flag(kind.is_sender_fault())),
+        ("Code", Part::text(kind.code())),
+        ("Message", Part::text(message)),
     ]
 }
 

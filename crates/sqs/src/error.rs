@@ -1,5 +1,6 @@
-//! SQS's errors. Each has a type in JSON, and an older code that SDKs still branch on.
+//! The errors. Those of SQS have a type in JSON, and an older code that SDKs still branch on.
 
+use crate::action::{Action, Service};
 use crate::limits::QUOTED;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -100,9 +101,57 @@ kinds! {
     SignatureDoesNotMatch = 403, "InvalidSignatureException", "SignatureDoesNotMatch";
     TooManyEntriesInBatchRequest = 400, "TooManyEntriesInBatchRequest", "AWS.SimpleQueueService.TooManyEntriesInBatchRequest";
     UnsupportedOperation = 400, "UnsupportedOperation", "AWS.SimpleQueueService.UnsupportedOperation";
+    // SNS has no JSON.
+    AuthorizationError = 403, "", "AuthorizationError";
+    FilterPolicyLimitExceeded = 403, "", "FilterPolicyLimitExceeded";
+    InternalError = 500, "", "InternalError";
+    InvalidParameter = 400, "", "InvalidParameter";
+    NotFound = 404, "", "NotFound";
+    ParameterValueInvalid = 400, "", "ParameterValueInvalid";
+    SnsBatchEntryIdsNotDistinct = 400, "", "BatchEntryIdsNotDistinct";
+    SnsBatchRequestTooLong = 400, "", "BatchRequestTooLong";
+    SnsEmptyBatchRequest = 400, "", "EmptyBatchRequest";
+    SnsInvalidBatchEntryId = 400, "", "InvalidBatchEntryId";
+    SnsResourceNotFound = 404, "", "ResourceNotFound";
+    SnsTooManyEntriesInBatchRequest = 400, "", "TooManyEntriesInBatchRequest";
+    SubscriptionLimitExceeded = 403, "", "SubscriptionLimitExceeded";
+    TagLimitExceeded = 400, "", "TagLimitExceeded";
+    Throttling = 400, "", "Throttling";
+    TopicLimitExceeded = 403, "", "TopicLimitExceeded";
 }
 
 impl ErrorKind {
+    /// Returns the kind by which an action's service reports this error.
+    #[must_use]
+    pub const fn at(self, action: Action) -> Self {
+        match (self, action) {
+            _ if !matches!(action.service(), Service::Sns) => self,
+            (
+                Self::ResourceNotFound,
+                Action::ListTagsForResource | Action::TagResource | Action::UntagResource,
+            ) => Self::SnsResourceNotFound,
+            (Self::ResourceNotFound, _) => Self::NotFound,
+            (Self::AccessDenied, _) => Self::AuthorizationError,
+            (Self::BatchEntryIdsNotDistinct, _) => Self::SnsBatchEntryIdsNotDistinct,
+            (Self::BatchRequestTooLong, _) => Self::SnsBatchRequestTooLong,
+            (Self::EmptyBatchRequest, _) => Self::SnsEmptyBatchRequest,
+            (Self::InternalFailure, _) => Self::InternalError,
+            (Self::InvalidBatchEntryId, _) => Self::SnsInvalidBatchEntryId,
+            (Self::RequestThrottled, _) => Self::Throttling,
+            (Self::TooManyEntriesInBatchRequest, _) => Self::SnsTooManyEntriesInBatchRequest,
+            (Self::UnsupportedOperation, _) => Self::InvalidAction,
+            (
+                Self::InvalidAttributeValue
+                | Self::InvalidParameterValue
+                | Self::MalformedInput
+                | Self::MissingParameter
+                | Self::QueueDoesNotExist,
+                _,
+            ) => Self::InvalidParameter,
+            _ => self,
+        }
+    }
+
     /// True if the request is at fault. SDKs retry the other errors.
     pub const fn is_sender_fault(self) -> bool {
         self.status() < 500

@@ -14,32 +14,31 @@ pub(crate) fn parse(body: &[u8]) -> Result<Fields, Error> {
         let mut parts = pair.splitn(2, |byte| *byte == b'=');
         let name = unescape(parts.next().unwrap_or_default())?;
         let value = unescape(parts.next().unwrap_or_default())?;
-        let depth = name.split('.').count();
-        values += depth;
-        if depth > MAX_DEPTH || values > MAX_VALUES {
+        if name.split('.').count() > MAX_DEPTH || values >= MAX_VALUES {
             return Err(malformed(
                 "it has more parameters or levels than any action needs",
             ));
         }
-        insert(&mut root, &name, value)
+        values += insert(&mut root, &name, value)
             .ok_or_else(|| malformed(&format!("parameter {name:.QUOTED$} occurs twice")))?;
     }
     Ok(root)
 }
 
-fn insert(fields: &mut Fields, name: &str, value: String) -> Option<()> {
+/// Returns the number of new nodes.
+fn insert(fields: &mut Fields, name: &str, value: String) -> Option<usize> {
     let Some((first, rest)) = name.split_once('.') else {
         let Entry::Vacant(entry) = fields.entry(name.to_owned()) else {
             return None;
         };
         entry.insert(Node::Text(value));
-        return Some(());
+        return Some(1);
     };
     match fields
         .entry(first.to_owned())
         .or_insert(Node::Object(Fields::new()))
     {
-        Node::Object(inner) => insert(inner, rest, value),
+        Node::Object(inner) => Some(usize::from(inner.is_empty()) + insert(inner, rest, value)?),
         _ => None,
     }
 }

@@ -1,4 +1,4 @@
-//! Amazon SQS as bytes. This crate knows no queue, topic or connection.
+//! Amazon SQS and SNS as bytes. This crate knows no queue, topic or connection.
 //!
 //! SQS has two protocols for the same actions. JSON names its action in the header `X-Amz-Target`.
 //! The older Query protocol posts a form, and gets XML. Both are read into one tree, and written
@@ -6,7 +6,8 @@
 //!
 //! - [`Protocol`]: decodes a [`Request`], and encodes a [`Response`] or an [`Error`]
 //! - [`request`], [`response`]: the actions' parameters and results
-//! - [`attributes`]: a queue's attributes, and their allowed values
+//! - [`sns`]: the same for SNS, which has only the Query protocol
+//! - [`attributes`]: a queue's attributes, and their allowed values; `iam`: access policies
 //! - [`message`]: a message's attributes, characters and checksums
 //! - [`names`]: a queue's name, URL and ARN
 //! - [`limits`]: the sizes and counts that AWS documents
@@ -21,6 +22,7 @@ mod error;
 mod form;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzz;
+mod iam;
 mod json;
 pub mod limits;
 pub mod message;
@@ -30,12 +32,13 @@ mod params;
 mod protocol;
 pub mod request;
 pub mod response;
+pub mod sns;
 #[cfg(test)]
 mod tests;
 mod xml;
 
-pub use action::Action;
+pub use action::{Action, Service};
 pub use error::{Error, ErrorKind};
-pub use protocol::{Envelope, Protocol};
+pub use protocol::{AnyRequest, AnyResponse, Envelope, Protocol};
 pub use request::Request;
 pub use response::Response;

@@ -23,9 +23,9 @@ pub const MAX_MOVE_RATE: u32 = 500;
 /// Maximum number of move tasks in one list.
 pub const MAX_LISTED_MOVES: u32 = 10;
 
-/// Maximum number of values in a request. The largest valid one has under 700.
-pub(crate) const MAX_VALUES: usize = 4096;
-/// Maximum nesting of those values. A valid request needs six levels.
+/// Maximum number of values in a request. The largest valid one is a batch of SNS.
+pub(crate) const MAX_VALUES: usize = 5200;
+/// Maximum nesting of those values. A valid request needs eight levels.
 pub(crate) const MAX_DEPTH: usize = 12;
 /// Number of a value's characters that an error quotes.
 pub const QUOTED: usize = 140;

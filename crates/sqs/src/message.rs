@@ -7,6 +7,7 @@ use sha2::Sha256;
 
 use crate::error::{Error, ErrorKind};
 use crate::limits::QUOTED;
+use crate::names::is_word;
 
 /// The only system attribute that a sender may set.
 pub const TRACE_HEADER: &str = "AWSTraceHeader";
@@ -71,8 +72,6 @@ fn is_number(text: &str) -> bool {
 
 /// Refuses a name that a sender cannot give an attribute.
 pub(crate) fn check_attribute_name(name: &str) -> Result<(), Error> {
-    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
-    let is_word = |word: &str| !word.is_empty() && word.bytes().all(is_allowed);
     let is_reserved = name
         .split_once('.')
         .is_some_and(|(first, _)| first.eq_ignore_ascii_case("aws") || first.eq_ignore_ascii_case("amazon"));

@@ -2,12 +2,13 @@
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
+use crate::action::Service;
 use crate::error::{Error, ErrorKind};
 use crate::limits::QUOTED;
 
 /// The account in every URL and ARN.
 pub const ACCOUNT: &str = "000000000000";
-const FIFO_SUFFIX: &str = ".fifo";
+pub(crate) const FIFO_SUFFIX: &str = ".fifo";
 const MAX_NAME_BYTES: usize = 80;
 /// The characters that are escaped in a URL. A queue that SQS did not create may have them.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
@@ -18,8 +19,13 @@ pub fn is_fifo(queue: &str) -> bool {
 
 /// True for 1 to 80 letters, digits, hyphens and underscores.
 pub(crate) fn is_identifier(text: &str) -> bool {
+    text.len() <= MAX_NAME_BYTES && is_word(text)
+}
+
+/// Like [`is_identifier`], without a maximum length.
+pub(crate) fn is_word(text: &str) -> bool {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
-    (1..=MAX_NAME_BYTES).contains(&text.len()) && text.bytes().all(is_allowed)
+    !text.is_empty() && text.bytes().all(is_allowed)
 }
 
 /// Refuses a name that SQS gives no new queue.
@@ -40,6 +46,14 @@ pub fn arn(region: &str, queue: &str) -> String {
     format!("arn:aws:sqs:{region}:{ACCOUNT}:{queue}")
 }
 
+pub fn topic_arn(region: &str, topic: &str) -> String {
+    format!("arn:aws:sns:{region}:{ACCOUNT}:{topic}")
+}
+
+pub(crate) fn user_arn(user: &str) -> String {
+    format!("arn:aws:iam::{ACCOUNT}:user/{user}")
+}
+
 /// Returns the last segment of a URL or a path. As at AWS, a bare name is taken too.
 pub(crate) fn in_url(url: &str) -> Result<String, Error> {
     let last = url.trim_end_matches('/').rsplit('/').next().unwrap_or_default();
@@ -55,8 +69,13 @@ pub(crate) fn in_url(url: &str) -> Result<String, Error> {
 
 /// Returns the queue that an ARN names.
 pub(crate) fn in_arn(arn: &str) -> Option<&str> {
+    resource(arn, Service::Sqs)
+}
+
+/// Returns the part of an ARN behind its account.
+pub(crate) fn resource(arn: &str, service: Service) -> Option<&str> {
     match arn.splitn(6, ':').collect::<Vec<_>>()[..] {
-        ["arn", _, "sqs", _, _, queue] if !queue.is_empty() => Some(queue),
+        ["arn", _, own, _, _, name] if own == service.name() && !name.is_empty() => Some(name),
         _ => None,
     }
 }

@@ -59,6 +59,10 @@ impl Params {
         self.fields.remove(name).filter(|node| *node != Node::Null)
     }
 
+    pub(crate) fn has(&self, name: &str) -> bool {
+        self.fields.contains_key(name)
+    }
+
     pub(crate) fn text(&mut self, name: &str) -> Result<Option<String>, Error> {
         self.take(name).map(|node| node.into_text(name)).transpose()
     }
@@ -110,7 +114,20 @@ impl Params {
         items.map(|item| item.into_text(json_name)).collect()
     }
 
-    /// Returns a map. In a form, each entry has the parts `key_name` and `Value`.
+    /// Reads a list or a map of SNS, whose items stand one level below its name.
+    pub(crate) fn within<T>(
+        &mut self,
+        name: &str,
+        read: impl FnOnce(&mut Self) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        let node = self.take(name).filter(|node| *node != Node::Text(String::new()));
+        let mut inner = self.nested(name, node.unwrap_or(Node::Object(Fields::new())))?;
+        let items = read(&mut inner)?;
+        inner.finish().map(|()| items)
+    }
+
+    /// Returns a map. In a form, each entry has the parts `key_name` and `Value`, or `key` and
+    /// `value`.
     pub(crate) fn map(&mut self, json_name: &str, [form_name, key_name]: [&str; 2]) -> Result<Fields, Error> {
         if !self.is_form {
             let Some(node) = self.take(json_name) else {
@@ -122,10 +139,12 @@ impl Params {
         for item in self.list(json_name, form_name)? {
             let mut entry = self.nested(form_name, item)?;
             let key = entry.required(key_name)?;
-            let value = entry.take("Value").unwrap_or(Node::Text(String::new()));
+            let value = entry
+                .take(if key_name == "key" { "value" } else { "Value" })
+                .unwrap_or(Node::Text(String::new()));
             entry.finish()?;
             if map.contains_key(&key) {
-                let text = format!("the request names {form_name} \"{key:.QUOTED$}\" twice; remove one");
+                let text = format!("the request names {json_name} \"{key:.QUOTED$}\" twice; remove one");
                 return Err(Error::invalid(text));
             }
             map.insert(key, value);

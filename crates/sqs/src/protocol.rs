@@ -1,17 +1,18 @@
 //! The two protocols, from a request's body to its response's.
 
-use crate::action::Action;
+use crate::action::{Action, Service};
 use crate::error::{Error, ErrorKind};
 use crate::limits::QUOTED;
 use crate::output::Part;
 use crate::params::Params;
 use crate::request::Request;
 use crate::response::Response;
-use crate::{decode, encode, form, json, xml};
+use crate::{decode, encode, form, json, names, sns, xml};
 
-/// Parameters of a form that belong to no action: the API's version, and an older signature.
-const COMMON: [&str; 7] = [
-    "Version",
+const SNS_VERSION: &str = "2010-03-31";
+
+/// The parameters of an older signature.
+const COMMON: [&str; 6] = [
     "AWSAccessKeyId",
     "Signature",
     "SignatureMethod",
@@ -24,6 +25,35 @@ const COMMON: [&str; 7] = [
 pub enum Protocol {
     Json,
     Query,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum AnyRequest {
+    Sqs(Request),
+    Sns(sns::Request),
+    GetCallerIdentity,
+}
+
+impl AnyRequest {
+    /// Gives the request's messages its header `X-Amzn-Trace-Id`.
+    pub fn trace(&mut self, header: Option<&str>) {
+        let messages = match self {
+            Self::Sqs(request) => request.messages(),
+            Self::Sns(request) => request.messages(),
+            Self::GetCallerIdentity => return,
+        };
+        for message in messages {
+            message.request_trace = header.filter(|header| !header.is_empty()).map(str::to_owned);
+        }
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum AnyResponse {
+    Sqs(Response),
+    Sns(sns::Response),
+    /// The name of the caller's user.
+    Identity(String),
 }
 
 /// A request whose action is known.
@@ -39,6 +69,7 @@ impl Envelope {
             return Self::of_form(body);
         };
         let action = target.strip_prefix("AmazonSQS.").and_then(Action::named);
+        let action = action.filter(|action| action.service() == Service::Sqs);
         Ok(Self {
             action: action.ok_or_else(|| unknown_action(target))?,
             params: Params::new(json::parse(body)?, false),
@@ -55,18 +86,29 @@ impl Envelope {
         for name in COMMON {
             params.take(name);
         }
-        let action = Action::named(&name).ok_or_else(|| unknown_action(&name))?;
-        Ok(Self { action, params })
+        let is_sns = params
+            .text("Version")?
+            .is_some_and(|version| version == SNS_VERSION);
+        match Action::named(&name).filter(|action| !is_sns || action.service() == Service::Sns) {
+            Some(action) => Ok(Self { action, params }),
+            None if is_sns => Err(sns::unserved(&name)),
+            None => Err(unknown_action(&name)),
+        }
     }
 
     /// Decodes and checks the parameters. `path` is that of the HTTP request.
-    pub fn decode(self, path: &str) -> Result<Request, Error> {
-        decode::request(self.action, self.params, path)
+    pub fn decode(self, path: &str) -> Result<AnyRequest, Error> {
+        match self.action.service() {
+            Service::Sqs => decode::request(self.action, self.params, path).map(AnyRequest::Sqs),
+            Service::Sns => sns::decode(self.action, self.params).map(AnyRequest::Sns),
+            Service::Sts => self.params.finish().map(|()| AnyRequest::GetCallerIdentity),
+        }
     }
 }
 
 fn unknown_action(name: &str) -> Error {
-    let text = format!("\"{name:.QUOTED$}\" is not an action of SQS; other AWS services are not served here");
+    let text =
+        format!("\"{name:.QUOTED$}\" is not an action of SQS or SNS; other AWS services are not served here");
     Error::new(ErrorKind::InvalidAction, text)
 }
 
@@ -78,8 +120,16 @@ impl Protocol {
         }
     }
 
-    pub fn encode(self, action: Action, response: &Response, request_id: &str) -> Vec<u8> {
-        let members = encode::members(action, response);
+    pub fn encode(self, action: Action, response: &AnyResponse, request_id: &str) -> Vec<u8> {
+        let members = match response {
+            AnyResponse::Sqs(response) => encode::members(action, response),
+            AnyResponse::Sns(response) => sns::members(action, response),
+            AnyResponse::Identity(user) => Some(vec![
+                ("Arn", Part::text(names::user_arn(user))),
+                ("UserId", Part::text(user)),
+                ("Account", Part::text(names::ACCOUNT)),
+            ]),
+        };
         if self == Self::Json {
             return to_json(&Part::Struct(members.unwrap_or_default()));
         }
@@ -89,11 +139,11 @@ impl Protocol {
             (result.as_str(), members.map_or(Part::Absent, Part::Struct)),
             ("ResponseMetadata", metadata),
         ];
-        xml::document(&format!("{}Response", action.name()), &members)
+        xml::document(action.service(), &format!("{}Response", action.name()), &members)
     }
 
     /// Returns an error's body. Its response also needs [`ErrorKind::query_error`] as a header.
-    pub fn encode_error(self, error: &Error, request_id: &str) -> Vec<u8> {
+    pub fn encode_error(self, service: Service, error: &Error, request_id: &str) -> Vec<u8> {
         let (kind, message) = (error.kind, Part::text(&error.message));
         if self == Self::Json {
             let name = Part::text(format!("com.amazonaws.sqs#{}", kind.type_name()));
@@ -105,6 +155,7 @@ impl Protocol {
             ("Message", message),
         ]);
         xml::document(
+            service,
             "ErrorResponse",
             &[("Error", error), ("RequestId", Part::text(request_id))],
         )

@@ -78,17 +78,13 @@ pub struct NewMessage {
 }
 
 impl Request {
-    /// Gives the messages of a send the request's header `X-Amzn-Trace-Id`.
-    pub fn trace(&mut self, header: Option<&str>) {
-        let trace = || header.filter(|header| !header.is_empty()).map(str::to_owned);
+    pub(crate) fn messages(&mut self) -> Vec<&mut NewMessage> {
         match self {
-            Self::OnQueue(_, QueueAction::SendMessage(message)) => message.request_trace = trace(),
+            Self::OnQueue(_, QueueAction::SendMessage(message)) => vec![message],
             Self::OnQueue(_, QueueAction::SendMessageBatch(entries)) => {
-                for message in entries.iter_mut().flat_map(|entry| &mut entry.content) {
-                    message.request_trace = trace();
-                }
+                entries.iter_mut().flat_map(|entry| &mut entry.content).collect()
             }
-            _ => {}
+            _ => Vec::new(),
         }
     }
 }

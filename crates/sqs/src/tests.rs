@@ -5,14 +5,27 @@ use crate::limits::MAX_REQUEST_BYTES;
 use crate::message::{MessageAttribute, MessageAttributes, md5_of_attributes};
 use crate::request::{Entry, QueueAction, Selection};
 use crate::response::Message;
-use crate::{Action, Envelope, Error, ErrorKind, Protocol, Request, Response, fuzz, names};
+use crate::{
+    Action, AnyRequest, AnyResponse, Envelope, Error, ErrorKind, Protocol, Request, Response, Service, fuzz,
+    names,
+};
+
+fn decoded(envelope: Envelope, path: &str) -> Result<Request, Error> {
+    match envelope.decode(path)? {
+        AnyRequest::Sqs(request) => Ok(request),
+        other => panic!("{other:?}"),
+    }
+}
 
 fn json(action: &str, body: &str) -> Result<Request, Error> {
-    Envelope::open(Some(&format!("AmazonSQS.{action}")), body.as_bytes())?.decode("/")
+    decoded(
+        Envelope::open(Some(&format!("AmazonSQS.{action}")), body.as_bytes())?,
+        "/",
+    )
 }
 
 fn form(body: &str) -> Result<Request, Error> {
-    Envelope::open(None, body.as_bytes())?.decode("/")
+    decoded(Envelope::open(None, body.as_bytes())?, "/")
 }
 
 /// Each request as JSON and as a form.
@@ -91,7 +104,7 @@ fn path_names_the_queue_without_a_url() {
     let envelope = Envelope::open(None, b"Action=PurgeQueue").unwrap();
     let url = names::url("", "a/b c");
     assert_eq!(
-        envelope.decode(&url),
+        decoded(envelope, &url),
         Ok(Request::OnQueue("a/b c".into(), QueueAction::PurgeQueue))
     );
 }
@@ -147,11 +160,14 @@ fn bad_requests_get_their_error() {
         (set("QueueArn", "x"), K::InvalidAttributeName),
         (set("VisibilityTimeout", "43201"), K::InvalidAttributeValue),
         (set("Policy", "{}"), K::InvalidAttributeValue),
-        (set("SqsManagedSseEnabled", "true"), K::InvalidAttributeValue),
+        (
+            set("Policy", r#"{\"Statement\":{\"Effect\":\"Deny\"}}"#),
+            K::InvalidAttributeValue,
+        ),
         (set("KmsMasterKeyId", "k"), K::InvalidAttributeValue),
         (set("RedrivePolicy", "{}"), K::InvalidAttributeValue),
         (form("Action=AddPermission&Label=x"), K::UnsupportedOperation),
-        (form("Action=Publish"), K::InvalidAction),
+        (form("Action=AssumeRole"), K::InvalidAction),
         (form(""), K::MissingAction),
         (form("Action=PurgeQueue"), K::MissingParameter),
         (form("Action=ListQueues&a=%f"), K::MalformedQueryString),
@@ -197,8 +213,9 @@ fn checksum_of_attributes_is_that_of_aws() {
 }
 
 fn encoded(action: Action, response: &Response) -> [String; 2] {
-    [Protocol::Json, Protocol::Query]
-        .map(|protocol| String::from_utf8(protocol.encode(action, response, "id")).unwrap())
+    [Protocol::Json, Protocol::Query].map(|protocol| {
+        String::from_utf8(protocol.encode(action, &AnyResponse::Sqs(response.clone()), "id")).unwrap()
+    })
 }
 
 #[test]
@@ -239,7 +256,7 @@ fn batch_result_has_each_protocols_names() {
 #[test]
 fn error_has_both_names() {
     let error = Error::new(ErrorKind::QueueDoesNotExist, "no");
-    let json = Protocol::Json.encode_error(&error, "id");
+    let json = Protocol::Json.encode_error(Service::Sqs, &error, "id");
     assert_eq!(
         json,
         br#"{"__type":"com.amazonaws.sqs#QueueDoesNotExist","message":"no"}"#

@@ -1,12 +1,12 @@
 //! Writes the XML of a Query response.
 
+use crate::action::Service;
 use crate::message::is_xml;
 use crate::output::Part;
 
-const NAMESPACE: &str = "http://queue.amazonaws.com/doc/2012-11-05/";
-
-pub(crate) fn document(root: &str, members: &[(&str, Part<'_>)]) -> Vec<u8> {
-    let mut out = format!("<?xml version=\"1.0\" encoding=\"UTF-8\"?><{root} xmlns=\"{NAMESPACE}\">");
+pub(crate) fn document(service: Service, root: &str, members: &[(&str, Part<'_>)]) -> Vec<u8> {
+    let namespace = service.xml_namespace();
+    let mut out = format!("<?xml version=\"1.0\" encoding=\"UTF-8\"?><{root} xmlns=\"{namespace}\">");
     for (name, part) in members {
         write(&mut out, name, part);
     }
