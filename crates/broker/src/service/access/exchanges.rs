@@ -29,6 +29,10 @@ impl Caller {
         self.is_allowed(Right::Topic(Operation::Describe, name.as_str()))
     }
 
+    pub(in crate::service) fn may_describe_configs_of(&self, name: &ExchangeName) -> bool {
+        self.is_allowed(Right::Topic(Operation::DescribeConfigs, name.as_str()))
+    }
+
     pub(in crate::service) fn authorize_publish(&self, need: Need<'_>) -> Result<(), Refusal> {
         match need {
             Need::Login => self.authorize_any_user(),

@@ -158,6 +158,24 @@ pub(in crate::service) fn of_routing(image: &ClusterImage, edit: &Edit) -> Optio
         Edit::Unbind(binding) => Deed::new("binding removed")
             .exchange(&binding.source)
             .from(text(binding)?),
+        Edit::Subscribe(binding, _) => {
+            let deed = Deed::new("subscription set")
+                .exchange(&binding.source)
+                .to(text(binding)?);
+            let mut all = image.routing.bindings_to(&binding.destination);
+            match all.find(|old| old.source == binding.source) {
+                Some(old) => deed.from(text(old)?),
+                None => deed,
+            }
+        }
+        Edit::Annotate(name, changes) => {
+            let mut old = image.routing.exchange(name)?.arguments.clone();
+            old.retain(|name, _| changes.contains_key(name));
+            Deed::new("SNS topic altered")
+                .exchange(name)
+                .from(Value::Table(old))
+                .to(Value::Table(changes.clone()))
+        }
         Edit::DeleteExchange { name, .. } => Deed::new("exchange deleted")
             .exchange(name)
             .from(format!("bindings={}", image.routing.binding_count(name))),

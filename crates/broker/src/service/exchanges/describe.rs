@@ -8,10 +8,10 @@ use std::sync::Arc;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use tidelog_cluster::ClusterImage;
-use tidelog_cluster::route::{self, Envelope, Origin};
+use tidelog_cluster::route::{self, Envelope};
 use tidelog_cluster::routing::{
     Arguments, Binding, Consumer, ConsumerState, Destination, Exchange, ExchangeName, Key, QueueDeclaration,
-    QueueOptions, Vhost,
+    QueueOptions, Vhost, sns,
 };
 use tidelog_cluster::subscription::stopped_for;
 use tidelog_types::limits::MAX_PAGE_SIZE;
@@ -23,6 +23,8 @@ use crate::service::access::Operation;
 
 /// Maximum number of entries in a page of bindings or consumers. It keeps a page below 4 MiB.
 const MAX_ENTRIES: usize = 500;
+/// Size of the keys and arguments from which a page takes no further binding, in bytes.
+const FULL_BYTES: usize = 2 * 1024 * 1024;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Page<T, C> {
@@ -49,7 +51,7 @@ impl BindingCursor {
     ) -> Page<T, Self> {
         let (mut entries, mut next, mut last) = (Vec::new(), self.clone(), None);
         // The number of bindings before this one that have its source and key.
-        let mut alike = 0;
+        let (mut alike, mut size_bytes) = (0, 0);
         for (at, one) in all.enumerate() {
             let own = (&one.source, &one.key);
             alike = if last.replace(own) == Some(own) {
@@ -60,7 +62,7 @@ impl BindingCursor {
             if at < self.skip {
                 continue;
             }
-            if at - self.skip == MAX_ENTRIES {
+            if at - self.skip == MAX_ENTRIES || size_bytes >= FULL_BYTES {
                 return Page {
                     entries,
                     next: Some(next),
@@ -68,6 +70,7 @@ impl BindingCursor {
             }
             if let Some(entry) = show(one) {
                 entries.push(entry);
+                size_bytes += one.size_bytes();
                 next = Self {
                     source: one.source.to_string(),
                     key: one.key.to_string(),
@@ -175,7 +178,11 @@ impl ExchangeService {
             .exchange_names(after)
             .filter(|name| caller.may_describe_exchange(name));
         let page = names.by_ref().take(size.clamp(1, MAX_PAGE_SIZE as usize));
-        let entries: Vec<_> = page.filter_map(|name| exchange(&caller, &image, name)).collect();
+        let mut entries: Vec<_> = page.filter_map(|name| exchange(&caller, &image, name)).collect();
+        // Attributes and tags would make a page too large.
+        for topic in entries.iter_mut().filter(|one| one.exchange.is_sns()) {
+            topic.exchange.arguments.clear();
+        }
         let next = names.next().and(entries.last()).map(|last| last.name.clone());
         Ok(Page { entries, next })
     }
@@ -308,20 +315,13 @@ impl ExchangeService {
         }
         let image = self.current_image()?;
         let publisher = caller.without_checks();
-        let route = route::route(&image, vhost, envelope, Origin::DeadLetter, &|need| {
-            publisher.authorize_publish(need)
-        })?;
-        let stored = route
-            .stored
-            .iter()
-            .chain(&route.sharers)
-            .map(|target| Destination::Queue(target.queue.id));
-        let all = stored.chain(route.memory.iter().copied().map(Destination::Memory));
+        let all = route::preview(&image, vhost, envelope, &|need| publisher.authorize_publish(need))?;
         let queues: Vec<_> = all
-            .filter_map(|one| recipient(caller, &image, &one))
+            .iter()
+            .filter_map(|one| recipient(caller, &image, one))
             .take(MAX_ENTRIES)
             .collect();
-        let others = route.stored.len() + route.sharers.len() + route.memory.len() - queues.len();
+        let others = all.len() - queues.len();
         Ok(Trace { queues, others })
     }
 }
@@ -348,6 +348,11 @@ fn exchange(caller: &Caller, image: &ClusterImage, name: &ExchangeName) -> Optio
     exchange.alternate = exchange
         .alternate
         .filter(|alternate| caller.may_describe_exchange(alternate));
+    if exchange.is_sns() && !caller.may_describe_configs_of(name) {
+        exchange
+            .arguments
+            .retain(|name, _| !name.starts_with(sns::TAG_PREFIX));
+    }
     let policy = image
         .routing
         .policy_of(name)

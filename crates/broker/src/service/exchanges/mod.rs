@@ -5,6 +5,7 @@
 //! claim.
 //!
 //! - `topology`: declares, deletes and binds exchanges
+//! - [`sns`]: the same for SNS's topics and subscriptions
 //! - `stored`: declares and deletes stored queues
 //! - `attachment`: their consumers
 //! - `policies`: sets and lists policies
@@ -24,6 +25,7 @@ mod lease;
 pub mod listing;
 mod policies;
 mod presence;
+pub mod sns;
 mod spread;
 mod stored;
 mod topology;

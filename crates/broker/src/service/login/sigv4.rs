@@ -21,7 +21,7 @@ use ring::digest::{Context, SHA256, digest};
 use ring::hmac;
 
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
-const SERVICE: &str = "sqs";
+const SERVICES: [&str; 3] = ["sqs", "sns", "sts"];
 const TERMINATOR: &str = "aws4_request";
 const DATE: &str = "x-amz-date";
 /// The header that names the action in the JSON protocol.
@@ -204,12 +204,15 @@ fn parse_date(text: &str) -> Option<Timestamp> {
     Offset::UTC.to_timestamp(moment).ok()
 }
 
-/// Checks the scope of the signing key. Any region will do.
+/// Checks the scope of the signing key. Any region will do, and the front end compares the
+/// service with that of the action.
 fn check_scope(scope: &str, date: &str) -> Result<(), SignatureError> {
     let problem = match scope.splitn(5, '/').collect::<Vec<_>>()[..] {
-        [day, _, SERVICE, TERMINATOR] if date.split('T').next() == Some(day) => return Ok(()),
-        [_, _, SERVICE, TERMINATOR] => "the day in Credential must be that of x-amz-date",
-        [_, _, _, TERMINATOR] => "the service in Credential must be sqs",
+        [_, _, service, TERMINATOR] if !SERVICES.contains(&service) => {
+            "the service in Credential must be sqs, sns or sts"
+        }
+        [day, _, _, TERMINATOR] if date.split('T').next() == Some(day) => return Ok(()),
+        [_, _, _, TERMINATOR] => "the day in Credential must be that of x-amz-date",
         _ => "Credential must be KEY/DAY/REGION/sqs/aws4_request",
     };
     Err(SignatureError::Incomplete(problem))

@@ -11,6 +11,7 @@ use tidelog_metadata::Metadata;
 use tidelog_producer::{Identity, Verdict};
 use tidelog_types::{ProducerEpoch, Refusal};
 use tokio::sync::{Mutex, watch};
+use tokio::time::Instant;
 
 use crate::coordinator::Host;
 use crate::metrics::Metrics;
@@ -34,6 +35,8 @@ pub(super) struct Context {
     pub(super) cpu: Cpu,
     pub(super) batches: Pool,
     pub(super) is_blocked: watch::Sender<bool>,
+    /// The time of the last log line about a copy that a subscriber has refused.
+    pub(super) last_refusal: parking_lot::Mutex<Option<Instant>>,
     log: LogService,
     /// The one that was handed out last.
     identity: Mutex<Option<Identity>>,
@@ -58,6 +61,7 @@ impl Context {
             cpu: host.resources.cpu.clone(),
             batches: host.resources.pool(BATCHES),
             is_blocked: watch::Sender::new(false),
+            last_refusal: parking_lot::Mutex::default(),
             log,
             identity: Mutex::new(None),
             series: rand::random(),

@@ -281,7 +281,8 @@ impl Letters {
             }
         }
         for ((letter, original), reason, completion) in pending {
-            let (verdict, lacking) = completion.report().await;
+            let (verdict, failures) = completion.report().await;
+            let lacking = failures.into_iter().map(|(destination, _)| destination).collect();
             let stays = untaken_letter(&queue.settings, letter.duty, reason) == CopyResult::Deferred;
             if stays || verdict != Verdict::Full {
                 self.debts.lock().note(original, lacking);

@@ -39,8 +39,8 @@ pub(super) enum Destination {
     Nowhere,
 }
 
-/// A message's verdict, and the destinations of its failed or refused copies.
-type Report = (Verdict, Vec<Destination>);
+/// A message's verdict, and its failed or refused copies.
+type Report = (Verdict, Vec<(Destination, Verdict)>);
 
 pub(super) struct Message {
     pub(super) record: QueueRecord,
@@ -50,7 +50,7 @@ pub(super) struct Message {
 
 struct Progress {
     copies: Copies,
-    failures: Vec<Destination>,
+    failures: Vec<(Destination, Verdict)>,
     done: Option<oneshot::Sender<Report>>,
 }
 
@@ -88,7 +88,7 @@ impl Message {
         context.count_copy(copy);
         let mut progress = self.progress.lock();
         if matches!(copy, Verdict::Failed(_) | Verdict::Full) {
-            progress.failures.push(destination);
+            progress.failures.push((destination, copy.clone()));
         }
         if let Some(verdict) = progress.copies.settle(copy)
             && let Some(done) = progress.done.take()

@@ -9,12 +9,14 @@
 //! - `context`: the parts of the broker that those tasks use
 //! - `accounts`: limits the memory of memory queues
 //! - `letters`: publishes dead records to their exchanges
+//! - `fan_out`: gives an SNS topic's message to its subscribers
 //! - `delays`: the records of delayed messages, which go on as dead ones do
 
 mod accounts;
 mod context;
 mod courier;
 mod delays;
+mod fan_out;
 mod lanes;
 mod letters;
 mod message;
@@ -29,6 +31,7 @@ use tokio::sync::mpsc;
 
 pub use self::accounts::{MailAccount, MailCharge};
 use self::context::Context;
+pub use self::fan_out::{CopyCounts, CopyFormat};
 use self::letters::Letters;
 pub use self::letters::{Letter, LetterFormat};
 pub use self::message::{Completion, Room};

@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::{StreamExt as _, stream};
+use tidelog_cluster::queue::QueueImage;
 use tidelog_share::report::Period;
-use tidelog_share::{Coordinator, Reply, Request};
+use tidelog_share::{Coordinator, DropReason, Reply, Request};
 use tidelog_types::{Isolation, QueueId};
 
 use super::QueueService;
@@ -25,6 +26,19 @@ impl QueueService {
         match coordinators.decide(queue, Request::History, TIMEOUT).await {
             Ok(Reply::History(periods)) => periods,
             _ => Vec::new(),
+        }
+    }
+
+    /// Counts a dropped copy at its queue's coordinator, or else among this broker's losses.
+    pub(in crate::service) async fn count_refused(&self, queue: &QueueImage) {
+        let coordinators = self.shared.dispatcher.coordinators();
+        if coordinators
+            .decide(queue.id, Request::CountRefused(1), TIMEOUT)
+            .await
+            .is_err()
+        {
+            self.losses()
+                .note(queue.name.as_str(), DropReason::CopyRefused, 1);
         }
     }
 

@@ -21,7 +21,7 @@ use crate::service::access::authorizer::Direction;
 use crate::share::dead_letters;
 
 /// Time for which a send waits for the election of its partition's leader.
-const ELECTION_WAIT: Duration = Duration::from_secs(5);
+pub(in crate::service) const ELECTION_WAIT: Duration = Duration::from_secs(5);
 const FILTER_ADVICE: &str = "set the headers that the filter needs, or produce to the topic";
 
 /// The place of a stored record, or the reason why it is not known to be stored.

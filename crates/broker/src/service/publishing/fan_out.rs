@@ -1,0 +1,199 @@
+//! Gives a message of an SNS topic to its subscribers.
+//!
+//! A queue that can never store its copy must not stop the publisher. That copy goes to the
+//! subscription's redrive queue, or else is dropped and counted. Any other failure is the
+//! publisher's, whose retry may repeat the message in the other queues.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures::future::join_all;
+use tidelog_cluster::image::ClusterImage;
+use tidelog_cluster::queue::QueueImage;
+use tidelog_cluster::route::{Route, StoredTarget};
+use tidelog_producer::Verdict;
+use tidelog_types::{ErrorCode, QueueId, Refusal, TopicId};
+use tokio::time::{Instant, timeout};
+
+use super::message::Destination;
+use super::publisher::Publisher;
+use crate::service::Caller;
+use crate::service::exchanges::sns::{SnsTopic, Subscribers};
+use crate::service::queues::send::ELECTION_WAIT;
+use crate::share::calls::QueueRecord;
+
+/// Minimum time between two log lines about refused copies.
+const LOG_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The records of one message, which only the front end knows.
+pub trait CopyFormat: Sync {
+    /// Queues with equal forms get the same record.
+    type Form: Ord + Copy + Send;
+
+    fn form(&self, queue: &QueueImage, is_raw: bool) -> Self::Form;
+
+    fn record(&self, form: Self::Form) -> QueueRecord;
+}
+
+/// The outcomes of a confirmed message, in numbers of subscriptions.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct CopyCounts {
+    pub stored: usize,
+    pub redriven: usize,
+    pub dropped: usize,
+}
+
+/// A queue, and true if it gets the message without an envelope.
+type Receiver = (QueueId, bool);
+
+impl Publisher {
+    /// Returns once every copy is replicated, or dropped.
+    pub async fn fan_out(
+        &self,
+        caller: &Caller,
+        Subscribers { topic, all }: &Subscribers,
+        message: &impl CopyFormat,
+    ) -> Result<CopyCounts, Refusal> {
+        let image = &topic.image;
+        let first = all.iter().map(|one| (one.queue, one.is_raw())).collect();
+        let refused = self.store(caller, image, first, message).await?;
+        let (mut second, mut dropped) = (Vec::new(), Vec::new());
+        for (one, refusal) in all
+            .iter()
+            .filter_map(|one| Some((one, refused.get(&(one.queue, one.is_raw()))?)))
+        {
+            self.log_refusal(topic, one.queue, refusal);
+            match one.redrive_queue().filter(|id| image.live_queue(*id).is_some()) {
+                Some(redrive) => second.push((one.queue, (redrive, one.is_raw()))),
+                None => dropped.push(one.queue),
+            }
+        }
+        let receivers = second.iter().map(|(_, receiver)| *receiver).collect();
+        let again = self.store(caller, image, receivers, message).await?;
+        dropped.extend(
+            second
+                .iter()
+                .filter(|(_, receiver)| again.contains_key(receiver))
+                .map(|(queue, _)| queue),
+        );
+        let queues = dropped.iter().filter_map(|id| image.queues.get(id));
+        join_all(queues.map(|queue| self.context().queues.count_refused(queue))).await;
+        Ok(CopyCounts {
+            stored: all.len() - refused.len(),
+            redriven: refused.len() - dropped.len(),
+            dropped: dropped.len(),
+        })
+    }
+
+    /// Stores a copy for each receiver. Returns those that can never store theirs.
+    async fn store<F: CopyFormat>(
+        &self,
+        caller: &Caller,
+        image: &ClusterImage,
+        receivers: Vec<Receiver>,
+        message: &F,
+    ) -> Result<BTreeMap<Receiver, Refusal>, Refusal> {
+        let (mut refused, mut forms) = (BTreeMap::new(), BTreeMap::<_, Vec<_>>::new());
+        for receiver @ (id, is_raw) in receivers {
+            match image.queues.get(&id).map(|queue| StoredTarget::of(image, queue)) {
+                // An envelope has no headers, so a queue's own filter is a mistake there.
+                Some(Ok(target)) => forms
+                    .entry(message.form(&target.queue, is_raw))
+                    .or_default()
+                    .push((
+                        receiver,
+                        StoredTarget {
+                            is_bound: is_raw,
+                            ..target
+                        },
+                    )),
+                Some(Err(refusal)) => drop(refused.insert(receiver, refusal)),
+                None => {}
+            }
+        }
+        self.await_leaders(
+            forms
+                .values()
+                .flatten()
+                .map(|(_, target)| target.topic.id)
+                .collect(),
+        )
+        .await?;
+        let mut pending = Vec::new();
+        for (form, targets) in forms {
+            let route = Route::of(targets.iter().map(|(_, target)| target.clone()).collect());
+            let record = message.record(form);
+            let room = match self.try_admit(caller, &record, &route) {
+                Some(room) => room,
+                None => self.admit(caller, &record, &route).await,
+            };
+            pending.push((targets, self.publish(caller, room, record, &route)));
+        }
+        for (targets, completion) in pending {
+            let (verdict, failures) = completion.report().await;
+            if let (Verdict::Failed(error), []) = (verdict, &failures[..]) {
+                return Err(error);
+            }
+            for (destination, verdict) in failures {
+                let refusal = lasting(verdict)?;
+                let own = targets
+                    .iter()
+                    .filter(|(_, target)| Destination::Topic(target.topic.id) == destination);
+                refused.extend(own.map(|(receiver, _)| (*receiver, refusal.clone())));
+            }
+        }
+        Ok(refused)
+    }
+
+    /// Fails before any copy is made if a topic stays without a leader. Otherwise each retry would
+    /// give the other queues one more duplicate.
+    async fn await_leaders(&self, topics: Vec<TopicId>) -> Result<(), Refusal> {
+        let are_led = |image: &ClusterImage| {
+            let mut known = topics.iter().filter_map(|id| image.topic(*id));
+            known.all(|topic| {
+                topic
+                    .partitions
+                    .iter()
+                    .any(|partition| partition.leader.is_some())
+            })
+        };
+        if topics.is_empty() || are_led(&self.context().metadata.image()) {
+            return Ok(());
+        }
+        let mut images = self.context().metadata.subscribe();
+        if let Ok(Ok(_)) = timeout(ELECTION_WAIT, images.wait_for(|image| are_led(image))).await {
+            return Ok(());
+        }
+        Err(
+            Refusal::new(ErrorCode::LeaderNotAvailable, "a subscribed queue has no leader")
+                .with_advice("retry, and check the cluster's health"),
+        )
+    }
+
+    fn log_refusal(&self, topic: &SnsTopic, queue: QueueId, refusal: &Refusal) {
+        let mut last = self.context().last_refusal.lock();
+        if let Some(queue) = topic.image.queues.get(&queue)
+            && last.is_none_or(|at| at.elapsed() >= LOG_INTERVAL)
+        {
+            *last = Some(Instant::now());
+            tracing::warn!(topic = %topic.name, queue = %queue.name, %refusal, "a queue has refused its copy from an SNS topic");
+        }
+    }
+}
+
+/// Returns the refusal of a copy that no retry could store, and fails for any other.
+fn lasting(verdict: Verdict) -> Result<Refusal, Refusal> {
+    use ErrorCode::{InvalidRecord, InvalidRequest, MessageTooLarge};
+    match verdict {
+        Verdict::Failed(error) if matches!(error.code, InvalidRecord | InvalidRequest | MessageTooLarge) => {
+            Ok(error)
+        }
+        Verdict::Failed(error) => Err(error),
+        // Its owner has chosen to refuse publishers rather than to lose messages.
+        _ => Err(Refusal::new(
+            ErrorCode::ThrottlingQuotaExceeded,
+            "a subscribed queue is at its maximum length",
+        )
+        .with_advice("retry once its consumers have caught up")),
+    }
+}
