@@ -29,6 +29,7 @@ const PURE: &[&str] = &[
 
 /// Crates without protocol rules that do no I/O either.
 const PURE_BELOW: &[&str] = &[
+    "tidelog-filter",
     "tidelog-kafka",
     "tidelog-record",
     "tidelog-schema",
@@ -75,7 +76,8 @@ const MAY_NAME: &[(&str, &[&str])] = &[
     ("tidelog-types", &[]),
     ("tidelog-record", &["types"]),
     ("tidelog-kafka", &["types"]),
-    ("tidelog-sqs", &[]),
+    ("tidelog-filter", &[]),
+    ("tidelog-sqs", &["filter"]),
     ("tidelog-amqp", &["types"]),
     ("tidelog-fair", &["types"]),
     ("tidelog-schema", &["types", "record"]),
@@ -83,7 +85,7 @@ const MAY_NAME: &[(&str, &[&str])] = &[
         "tidelog-registry",
         &["types", "fair", "record", "cluster", "schema"],
     ),
-    ("tidelog-cluster", &["types"]),
+    ("tidelog-cluster", &["types", "filter"]),
     ("tidelog-coordinator", &["types"]),
     ("tidelog-group", &["types", "cluster", "coordinator"]),
     ("tidelog-share", &["types", "cluster", "coordinator"]),
@@ -136,6 +138,7 @@ const MAY_NAME: &[(&str, &[&str])] = &[
             "archive",
             "bucket",
             "fair",
+            "filter",
             "record",
             "cluster",
             "coordinator",
@@ -193,7 +196,16 @@ const MAY_NAME: &[(&str, &[&str])] = &[
     ),
     (
         "tidelog-broker-sqs",
-        &["types", "fair", "cluster", "share", "sqs", "broker", "broker-net"],
+        &[
+            "types",
+            "fair",
+            "filter",
+            "cluster",
+            "share",
+            "sqs",
+            "broker",
+            "broker-net",
+        ],
     ),
     (
         "tidelog-broker-amqp",
@@ -270,7 +282,7 @@ const MAY_NAME: &[(&str, &[&str])] = &[
     (
         "tidelog-proving",
         &[
-            "types", "proto", "client", "history", "amqp", "sqs", "tls", "tests",
+            "types", "proto", "client", "history", "amqp", "sqs", "filter", "tls", "tests",
         ],
     ),
     (

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use tidelog_broker::service::queues::with_topic::QueueChanges;
 use tidelog_cluster::configs::RETENTION_MS;
+use tidelog_cluster::queue::QueueImage;
 use tidelog_cluster::queue::configs::{DEAD_LETTER_TOPIC, DELAY_MS, DELIVERY_LIMIT, LOCK_MS};
 use tidelog_sqs::attributes::{Attribute, Attributes, Value};
 use tidelog_sqs::limits::MAX_MESSAGE_BYTES;
@@ -45,6 +46,12 @@ pub(crate) fn value(queue: &Queue, attribute: Attribute) -> Option<Value> {
         Attribute::FifoThroughputLimit => noted().unwrap_or(Value::Word("perQueue")),
         _ => noted()?,
     })
+}
+
+/// True if a FIFO queue looks for duplicates only within each group.
+pub(crate) fn deduplicates_by_group(queue: &QueueImage) -> bool {
+    let scope = queue.extras.notes.get(&note_name(Attribute::DeduplicationScope));
+    scope.is_some_and(|scope| scope == "messageGroup")
 }
 
 /// Returns the value of an attribute that every queue has as a number.
@@ -100,8 +107,15 @@ pub(crate) fn changes(call: &Call<'_>, queue: &str, given: &Attributes) -> Resul
                 configs.remove.push(DEAD_LETTER_TOPIC.to_owned());
                 set(&mut configs.set, DELIVERY_LIMIT, -1);
             }
-            (Attribute::FifoQueue | Attribute::SqsManagedSseEnabled, _) => {}
-            (_, Value::Unset) => changes.notes.remove.push(note_name(*attribute)),
+            (Attribute::SqsManagedSseEnabled, Value::Flag(true)) if !call.settings.disks_are_encrypted => {
+                let text = "attribute SqsManagedSseEnabled cannot be true, because this server does not encrypt \
+                            stored messages; encrypt its disks, and set sqs.disks_are_encrypted at every broker";
+                return Err(Error::new(ErrorKind::InvalidAttributeValue, text));
+            }
+            (Attribute::FifoQueue, _) => {}
+            (Attribute::SqsManagedSseEnabled, Value::Flag(false)) | (_, Value::Unset) => {
+                changes.notes.remove.push(note_name(*attribute))
+            }
             _ => set(&mut changes.notes.set, &note_name(*attribute), value.text("")),
         }
     }

@@ -17,8 +17,15 @@ use crate::errors::refused;
 /// Time limit of a change of the metadata. It is below the 30 s for which SDKs wait at least.
 pub(crate) const CHANGE_WAIT: Duration = Duration::from_secs(20);
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct SqsSettings {
+    /// True if the operator vouches for that. Queues may then have SqsManagedSseEnabled.
+    pub disks_are_encrypted: bool,
+}
+
 pub(crate) struct Call<'a> {
     pub(crate) services: &'a Services,
+    pub(crate) settings: SqsSettings,
     pub(crate) caller: Caller,
     /// The scheme and host by which the client came, such as `http://localhost:9324`.
     pub(crate) endpoint: String,
@@ -39,6 +46,16 @@ impl Queue {
 
     pub(crate) fn is_fifo(&self) -> bool {
         names::is_fifo(self.name().as_str())
+    }
+
+    pub(crate) fn check_order(&self) -> Result<(), Error> {
+        if self.is_fifo() && !self.own.settings.ranking.orders_by_key {
+            return Err(Error::invalid(format!(
+                "queue \"{}\" is named like a FIFO queue, but keeps no order; set its config share.order=key",
+                self.name()
+            )));
+        }
+        Ok(())
     }
 
     /// Returns the queue's topic, if it has exactly one.

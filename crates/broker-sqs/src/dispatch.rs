@@ -6,7 +6,7 @@ use tidelog_sqs::request::{Entry, QueueAction};
 use tidelog_sqs::{Error, Request, Response};
 
 use crate::call::Call;
-use crate::errors::check_batch;
+use crate::errors::join;
 use crate::{moves, queues, receipts, receive, send};
 
 /// Returns the result, and the permit for the memory of its messages.
@@ -95,10 +95,4 @@ fn only<T>(mut results: Vec<Result<T, Error>>) -> Result<T, Error> {
 
 fn split<T>(entries: Vec<Entry<T>>) -> (Vec<String>, Vec<Result<T, Error>>) {
     entries.into_iter().map(|entry| (entry.id, entry.content)).unzip()
-}
-
-fn join<T>(ids: Vec<String>, results: Vec<Result<T, Error>>) -> Result<Vec<Entry<T>>, Error> {
-    check_batch(&results)?;
-    let entries = ids.into_iter().zip(results);
-    Ok(entries.map(|(id, content)| Entry { id, content }).collect())
 }

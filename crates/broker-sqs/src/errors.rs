@@ -1,5 +1,6 @@
 //! Turns the services' refusals into SQS's errors.
 
+use tidelog_sqs::request::Entry;
 use tidelog_sqs::{Error, ErrorKind};
 use tidelog_types::{ErrorCode, Refusal};
 
@@ -25,9 +26,9 @@ pub(crate) fn refused(refusal: Refusal) -> Error {
     Error::new(kind, refusal.message)
 }
 
-/// Fails a batch as a whole if no entry succeeded, and one lacked a right or is worth a retry. SDKs
-/// neither retry single entries, nor raise their errors.
-pub(crate) fn check_batch<T>(results: &[Result<T, Error>]) -> Result<(), Error> {
+/// Joins a batch's ids and results. It fails as a whole if no entry succeeded, and one lacked a
+/// right or is worth a retry. SDKs neither retry single entries, nor raise their errors.
+pub(crate) fn join<T>(ids: Vec<String>, results: Vec<Result<T, Error>>) -> Result<Vec<Entry<T>>, Error> {
     let mut errors = results.iter().filter_map(|result| result.as_ref().err());
     let general = errors.find(|error| {
         !error.kind.is_sender_fault()
@@ -35,6 +36,10 @@ pub(crate) fn check_batch<T>(results: &[Result<T, Error>]) -> Result<(), Error> 
     });
     match general {
         Some(error) if results.iter().all(Result::is_err) => Err(error.clone()),
-        _ => Ok(()),
+        _ => Ok(ids
+            .into_iter()
+            .zip(results)
+            .map(|(id, content)| Entry { id, content })
+            .collect()),
     }
 }

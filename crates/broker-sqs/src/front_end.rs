@@ -21,11 +21,12 @@ use tidelog_broker_net::guarded;
 use tidelog_broker_net::http::HttpConnection;
 use tidelog_broker_net::sniff::ListenerHint;
 use tidelog_sqs::limits::MAX_REQUEST_BYTES;
-use tidelog_sqs::{Action, Envelope, Error, ErrorKind, Protocol};
+use tidelog_sqs::{Action, AnyRequest, AnyResponse, Envelope, Error, ErrorKind, Protocol, Service};
 use uuid::Uuid;
 
-use crate::call::Call;
+use crate::call::{Call, SqsSettings};
 use crate::errors::refused;
+use crate::sns::Sns;
 use crate::{dispatch, login};
 
 /// The listener's name in metrics and logs.
@@ -39,7 +40,9 @@ const MAX_REGION_BYTES: usize = 32;
 const MAX_HOST_BYTES: usize = 260;
 /// The actions that stay on the async workers, because every message waits for them. All others run
 /// on the threads for long work, as do larger requests.
-const QUICK: [Action; 7] = [
+const QUICK: [Action; 9] = [
+    Action::Publish,
+    Action::PublishBatch,
     Action::SendMessage,
     Action::SendMessageBatch,
     Action::ReceiveMessage,
@@ -52,20 +55,24 @@ const MAX_QUICK_BYTES: usize = 64 * 1024;
 
 struct FrontEnd {
     services: Services,
+    settings: SqsSettings,
+    sns: Sns,
     listener: Listener,
     hint: Arc<ListenerHint>,
     requests: Family<[(&'static str, &'static str); 2], Counter>,
 }
 
 /// Returns the routes of the SQS listener, and registers its metrics. Call it once for a broker.
-pub fn routes(services: &Services, hint: &Arc<ListenerHint>) -> Router {
+pub fn routes(services: &Services, settings: SqsSettings, hint: &Arc<ListenerHint>) -> Router {
     let front_end = Arc::new(FrontEnd {
         services: services.clone(),
+        settings,
+        sns: Sns::new(services),
         listener: services.listener(LISTENER),
         hint: Arc::clone(hint),
         requests: Family::default(),
     });
-    let help = "SQS requests, by action and by outcome: ok, or the error's code";
+    let help = "SQS and SNS requests, by action and by outcome: ok, or the error's code";
     services
         .metrics
         .register("sqs_requests", help, front_end.requests.clone());
@@ -82,7 +89,7 @@ struct AdmittedRequest {
     envelope: Option<Envelope>,
 }
 
-type Answer = Result<(Action, tidelog_sqs::Response, FetchPermit), Error>;
+type Answer = Result<(Action, AnyResponse, FetchPermit), Error>;
 
 impl FrontEnd {
     async fn serve(self: Arc<Self>, request: Request) -> Response {
@@ -125,6 +132,10 @@ impl FrontEnd {
             Protocol::Query
         };
         let id = Uuid::new_v4().to_string();
+        let result = result.map_err(|error| Error {
+            kind: action.map_or(error.kind, |action| error.kind.at(action)),
+            ..error
+        });
         let outcome = result.as_ref().map_or_else(|error| error.kind.code(), |_| "ok");
         let name = action.map_or("unknown", Action::name);
         self.services
@@ -149,7 +160,11 @@ impl FrontEnd {
                     .await
                     .status(error.kind.status())
                     .header("x-amzn-query-error", error.kind.query_error())
-                    .body(Body::from(protocol.encode_error(&error, &id)))
+                    .body(Body::from(protocol.encode_error(
+                        action.map_or(Service::Sqs, Action::service),
+                        &error,
+                        &id,
+                    )))
             }
         };
         response.expect("the status and the headers are valid constants")
@@ -188,19 +203,49 @@ impl FrontEnd {
         let envelope = envelope.map_or_else(|| Envelope::open(text_of(head, TARGET), &bytes), Ok)?;
         drop(bytes);
         let action = *known.insert(envelope.action);
+        let (region, service) = scope(head).unzip();
+        if login.is_some() && service != Some(action.service().name()) {
+            let text = format!(
+                "the service in the signature's Credential must be {}",
+                action.service().name()
+            );
+            return Err(Error::new(ErrorKind::IncompleteSignature, text));
+        }
         let mut request = envelope.decode(head.uri.path())?;
         request.trace(text_of(head, "x-amzn-trace-id"));
         // Old metadata must not pass for the truth about a queue.
         self.services.queues.check_current().map_err(refused)?;
         let call = Call {
             services: &self.services,
+            settings: self.settings,
             caller,
             endpoint,
-            region: region(head).unwrap_or(DEFAULT_REGION),
+            region: region
+                .filter(|region| is_region(region))
+                .unwrap_or(DEFAULT_REGION),
         };
-        let serving = Box::pin(dispatch::serve(&call, request));
+        let serving = Box::pin(self.dispatch(&call, request));
         let (result, permit) = login::while_valid(&self.services.logins, login.as_ref(), serving).await?;
         Ok((action, result, permit))
+    }
+
+    async fn dispatch(
+        &self,
+        call: &Call<'_>,
+        request: AnyRequest,
+    ) -> Result<(AnyResponse, FetchPermit), Error> {
+        let response = match request {
+            AnyRequest::Sqs(request) => {
+                let (response, permit) = dispatch::serve(call, request).await?;
+                return Ok((AnyResponse::Sqs(response), permit));
+            }
+            AnyRequest::Sns(request) => AnyResponse::Sns(Box::pin(self.sns.serve(call, request)).await?),
+            AnyRequest::GetCallerIdentity => {
+                let user = call.caller.principal.user();
+                AnyResponse::Identity(user.map_or_else(|| "anonymous".to_owned(), ToString::to_string))
+            }
+        };
+        Ok((response, FetchPermit::default()))
     }
 
     fn caller(&self, head: &Parts, connection: &HttpConnection, login: Option<&Login>) -> Caller {
@@ -264,10 +309,21 @@ fn endpoint(head: &Parts, is_encrypted: bool) -> Result<String, Error> {
     Ok(format!("{}://{host}", if is_https { "https" } else { "http" }))
 }
 
-/// Returns the region in a signature's `Credential=KEY/DATE/REGION/sqs/aws4_request`.
-fn region(head: &Parts) -> Option<&str> {
-    let (scope, _) = text_of(head, header::AUTHORIZATION.as_str())?.split_once("/sqs/aws4_request")?;
-    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-';
-    let region = scope.rsplit('/').next()?;
-    (region.len() <= MAX_REGION_BYTES && region.bytes().all(is_allowed)).then_some(region)
+/// Returns two parts of a signature's `Credential=KEY/DATE/REGION/SERVICE/aws4_request`.
+fn scope(head: &Parts) -> Option<(&str, &str)> {
+    let (_, credential) = text_of(head, header::AUTHORIZATION.as_str())?.split_once("Credential=")?;
+    let (rest, service) = credential
+        .split(',')
+        .next()?
+        .trim()
+        .strip_suffix("/aws4_request")?
+        .rsplit_once('/')?;
+    Some((rest.rsplit('/').next()?, service))
+}
+
+fn is_region(text: &str) -> bool {
+    text.len() <= MAX_REGION_BYTES
+        && text
+            .bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
 }

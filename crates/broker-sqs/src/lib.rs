@@ -8,6 +8,7 @@
 //! - `call`, `dispatch`: its context, and the handler of its action
 //! - `queues`, `attributes`: creating and changing queues, whose attributes are configs and notes
 //! - `send`, `receive`, `receipts`, `moves`: the actions on messages
+//! - `sns`: SNS's topics, subscriptions and publishes
 //! - `records`: between messages and records
 //! - `identity`: a message's id and sequence number
 //! - `errors`: between refusals and SQS's errors
@@ -25,6 +26,8 @@ mod receipts;
 mod receive;
 mod records;
 mod send;
+mod sns;
 
+pub use call::SqsSettings;
 pub use front_end::{LISTENER, routes};
-pub use tidelog_sqs::Action;
+pub use tidelog_sqs::{Action, Service};

@@ -26,8 +26,17 @@ const ENCODING: &str = "tidelog.encoding";
 const DEAD_LETTER_PREFIX: &str = "__dlq.";
 /// The encoded properties of an AMQP message. Its text headers are plain headers too.
 const AMQP_PROPERTIES: &str = "amqp.properties";
-/// Maximum size of [`TYPES`] that is read, in bytes. Ten attributes need less.
-const MAX_TYPES_BYTES: usize = 16 * 1024;
+/// Maximum size of [`TYPES`] that is read, in bytes. The 100 attributes of SNS need less.
+const MAX_TYPES_BYTES: usize = 80 * 1024;
+
+/// Returns the message id by which a FIFO queue finds duplicates, within a group if that is given.
+pub(crate) fn scoped_id(group: Option<&str>, deduplication_id: String) -> String {
+    // Neither part can contain a space.
+    match group {
+        Some(group) => format!("{group} {deduplication_id}"),
+        None => deduplication_id,
+    }
+}
 
 /// Returns a message's record. `own` are headers that follow from the queue's attributes.
 pub(crate) fn record_of(mut message: NewMessage, own: Vec<(&str, String)>) -> Result<QueueRecord, Error> {

@@ -15,7 +15,7 @@ use crate::attributes;
 use crate::call::{Call, Queue};
 use crate::errors::refused;
 use crate::identity::Identity;
-use crate::records::record_of;
+use crate::records::{record_of, scoped_id};
 
 /// Like [`send`]. As at AWS, a FIFO queue refuses the whole batch if an entry lacks one of its ids.
 pub(crate) async fn send_batch(
@@ -41,11 +41,7 @@ pub(crate) async fn send(
 ) -> Result<Vec<Result<SendResult, Error>>, Error> {
     let queue = call.find(Operation::Describe, name)?;
     let (is_fifo, now_ms) = (queue.is_fifo(), call.queues().now_ms());
-    if is_fifo && !queue.own.settings.ranking.orders_by_key {
-        return Err(Error::invalid(format!(
-            "queue \"{name}\" is named like a FIFO queue, but keeps no order; set its config share.order=key"
-        )));
-    }
+    queue.check_order()?;
     let (mut records, mut checksums) = (Vec::new(), Vec::new());
     for message in messages {
         checksums.push(message.and_then(|message| {
@@ -130,8 +126,8 @@ fn deduplication_id(queue: &Queue, message: &NewMessage) -> Result<String, Error
     }
     let id = message.deduplication_id.clone();
     let id = id.unwrap_or_else(|| content_id(&message.body));
-    let scope = attributes::value(queue, Attribute::DeduplicationScope);
-    // Neither part can contain a space.
-    let is_by_group = scope == Some(Value::Word("messageGroup"));
-    Ok(if is_by_group { format!("{group} {id}") } else { id })
+    Ok(scoped_id(
+        attributes::deduplicates_by_group(&queue.own).then_some(group),
+        id,
+    ))
 }

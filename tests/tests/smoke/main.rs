@@ -30,4 +30,5 @@ mod schemas;
 mod shape;
 mod shipped;
 mod sign_on;
+mod sns;
 mod transactions;

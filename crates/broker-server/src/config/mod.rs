@@ -106,6 +106,8 @@ pub struct Config {
     pub may_skip_listeners: bool,
     /// Time for which a queue that an AMQP client declares keeps its finished messages.
     pub amqp_retention: Duration,
+    /// Settings for the clients of SQS and SNS.
+    pub sqs: tidelog_broker_sqs::SqsSettings,
     /// The place where new Protobuf schemas are compiled.
     pub schema_compiler: tidelog_registry::Compiler,
     /// Bind address of the peer listener, "host:port".

@@ -41,6 +41,8 @@ pub struct RawConfig {
     pub kafka: Kafka,
     /// `[amqp]`
     pub amqp: Amqp,
+    /// `[sqs]`
+    pub sqs: Sqs,
     /// `[log]`
     pub log: Log,
 }
@@ -435,6 +437,14 @@ impl Default for Amqp {
             retention_ms: tidelog_cluster::own_topic::DECLARED_RETENTION_MS as u64,
         }
     }
+}
+
+/// `[sqs]`: settings for the clients of SQS and SNS.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct Sqs {
+    /// True if the operator has encrypted the disks. Queues may then have SqsManagedSseEnabled.
+    pub disks_are_encrypted: bool,
 }
 
 /// `[log]`: the broker's diagnostic logging.

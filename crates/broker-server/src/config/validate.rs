@@ -120,6 +120,9 @@ pub(super) fn validate(raw: &RawConfig) -> Result<Config, ConfigError> {
         rabbitmq_api_bind,
         amqp_bind,
         amqp_retention: amqp_retention(raw)?,
+        sqs: tidelog_broker_sqs::SqsSettings {
+            disks_are_encrypted: raw.sqs.disks_are_encrypted,
+        },
         may_skip_listeners: false,
         schema_compiler: tidelog_registry::Compiler::default(),
         peer_bind: raw.listeners.peer.bind.clone(),

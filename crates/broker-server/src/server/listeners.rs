@@ -36,6 +36,7 @@ pub(super) struct Listeners<'a> {
     pub(super) points: &'a Points,
     pub(super) amqp: &'a Amqp,
     pub(super) kafka: KafkaSettings,
+    pub(super) sqs: sqs::SqsSettings,
     /// The names by which this broker may be called over HTTP.
     pub(super) hosts: Hosts,
     pub(super) metadata: &'a Metadata,
@@ -67,7 +68,7 @@ impl Listeners<'_> {
         }
         if let Some((socket, address)) = bound.sqs {
             tracing::info!(listener = sqs::LISTENER, address, "listening for SQS clients");
-            let routes = sqs::routes(self.services, &bound.hints.sqs);
+            let routes = sqs::routes(self.services, self.sqs, &bound.hints.sqs);
             let listener = self
                 .factory
                 .for_http_clients(sqs::LISTENER, (socket, bound.hints.sqs), routes);

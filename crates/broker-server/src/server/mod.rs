@@ -360,6 +360,7 @@ impl Server {
             points: &points,
             transactions: &transactions,
             kafka: config.kafka,
+            sqs: config.sqs,
             hosts: listener_factory::hosts(&config),
             metadata: &metadata,
             controller: &controller,

@@ -7,7 +7,7 @@ use tidelog_tests::sqs::client::arn;
 use super::grpc_calls::{add_rules, create_queue, create_topic, init, register};
 use super::http_calls::set_level;
 use super::kafka_calls::{commit_with, produce};
-use super::{amqp_calls, sqs_calls};
+use super::{amqp_calls, sns_calls, sqs_calls};
 use crate::crowd::fixture::{Fixture, batch, long_name, random_name};
 use crate::crowd::row::{Row, grpc};
 
@@ -31,6 +31,7 @@ pub(crate) fn stages(f: &Fixture) -> Vec<Vec<Row>> {
         f.each(1000, |at| init(&random_name(at, 1000))),
     ]);
     stages.extend(amqp_calls::contents(f).into_iter().map(|row| vec![row]));
+    stages.extend(sns_calls::contents(f));
     stages
 }
 

@@ -9,6 +9,7 @@ pub(super) mod grpc_calls;
 pub(super) mod http_calls;
 pub(super) mod kafka_calls;
 mod rabbitmq_calls;
+mod sns_calls;
 mod sqs_calls;
 
 use super::fixture::Recipe;
@@ -20,6 +21,7 @@ pub fn recipes() -> Vec<Recipe> {
         http_calls::REGISTRY,
         http_calls::API,
         sqs_calls::ROWS,
+        sns_calls::ROWS,
         amqp_calls::ROWS,
         rabbitmq_calls::ROWS,
     ]

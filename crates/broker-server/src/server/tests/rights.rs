@@ -12,6 +12,7 @@ mod policies;
 mod quotas;
 mod rig;
 mod sessions;
+mod sns_calls;
 mod sqs_calls;
 mod sqs_client;
 mod sqs_listener;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde_json::{Value, json};
-use tidelog_broker_sqs::Action;
+use tidelog_broker_sqs::{Action, Service};
 use tidelog_cluster::security::Operation::{
     self, All, AlterConfigs, Create, Delete, Describe, DescribeConfigs, Read, Write,
 };
@@ -244,7 +244,11 @@ fn sec1_every_sqs_action_has_a_row() {
     let in_table = rows.iter().map(|row| row.action).chain(unsupported);
     assert_eq!(
         in_table.map(Action::name).collect::<BTreeSet<_>>(),
-        Action::ALL.iter().map(|action| action.name()).collect()
+        Action::ALL
+            .iter()
+            .filter(|action| action.service() == Service::Sqs)
+            .map(|action| action.name())
+            .collect()
     );
 }
 

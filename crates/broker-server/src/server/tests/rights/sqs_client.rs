@@ -11,7 +11,7 @@ use tokio::net::TcpStream;
 
 use super::rig::Rig;
 use crate::server::tests::TIMEOUT;
-use request::{Key, request, status_and_body};
+use request::{Key, form_request, request, status_and_body};
 
 pub(super) fn url(queue: &str) -> String {
     format!("http://localhost/000000000000/{queue}")
@@ -51,17 +51,22 @@ impl Sqs {
 
     pub(super) async fn call_on(
         &self,
-        mut io: impl AsyncRead + AsyncWrite + Unpin,
+        io: impl AsyncRead + AsyncWrite + Unpin,
         action: &str,
         body: &Value,
     ) -> (u16, String) {
-        let (request, mut response) = (request(Some(&self.key), action, body), String::new());
-        io.write_all(request.as_bytes()).await.unwrap();
-        io.flush().await.unwrap();
-        let read = tokio::time::timeout(2 * TIMEOUT, io.read_to_string(&mut response)).await;
-        let read = read.unwrap();
-        let (status, body) = status_and_body(&response).unwrap_or_else(|| panic!("{action}: {read:?}"));
-        (status, body.to_owned())
+        exchange(io, action, &request(Some(&self.key), action, body)).await
+    }
+
+    /// Like [`Self::call`], for a form that is signed for this service.
+    pub(super) async fn post(&self, service: &str, action: &str, form: &[(&str, &str)]) -> (u16, String) {
+        let socket = TcpStream::connect(&self.address).await.unwrap();
+        exchange(
+            socket,
+            action,
+            &form_request(Some(&self.key), service, action, form),
+        )
+        .await
     }
 
     /// Returns the result of an action that must succeed.
@@ -88,4 +93,14 @@ impl Sqs {
         assert!(message.is_object(), "{queue} delivers nothing");
         message
     }
+}
+
+async fn exchange(mut io: impl AsyncRead + AsyncWrite + Unpin, action: &str, request: &str) -> (u16, String) {
+    let mut response = String::new();
+    io.write_all(request.as_bytes()).await.unwrap();
+    io.flush().await.unwrap();
+    let read = tokio::time::timeout(2 * TIMEOUT, io.read_to_string(&mut response)).await;
+    let read = read.unwrap();
+    let (status, body) = status_and_body(&response).unwrap_or_else(|| panic!("{action}: {read:?}"));
+    (status, body.to_owned())
 }
