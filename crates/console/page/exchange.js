@@ -44,13 +44,17 @@ const tester = (page, name) => {
       return { problem: sentence(/** @type {Failure} */ (failure).message) };
     }
   };
-  /** @type {(trial: Trial) => unknown} */
-  const draw = (trial) => [
+  /** @type {(trial: Trial, atTopic: boolean) => unknown} */
+  const draw = (trial, atTopic) => [
     form(
       { class: 'form' },
       submit,
-      field('Routing key', { name: 'key' }),
-      field('Headers: lines of NAME=TEXT or NAME:=JSON', { name: 'headers', class: 'short' }, 'textarea'),
+      field(atTopic ? 'Message' : 'Routing key', { name: 'key' }),
+      field(
+        `${atTopic ? 'Attributes' : 'Headers'}: lines of NAME=TEXT or NAME:=JSON`,
+        { name: 'headers', class: 'short' },
+        'textarea',
+      ),
       h('div', { class: 'bar' }, h('button', {}, 'Show the route')),
     ),
     h('div', { role: 'status', id: 'route' }, outcome(trial)),
@@ -58,9 +62,15 @@ const tester = (page, name) => {
   return { load, draw };
 };
 
+/** @type {(exchange: Exchange) => boolean} */
+const isSns = (one) => one.type === 'sns';
+
 /** @type {(exchange: Exchange) => unknown[]} */
 const facts = (one) => [
-  `${one.type.startsWith('x-') ? 'An' : 'A'} ${one.type} exchange with ${counted(one.binding_count, 'binding')}; ${flags(one)}.`,
+  isSns(one)
+    ? `An SNS topic with ${counted(one.binding_count, 'subscription')}. Only SNS clients publish and subscribe.`
+    : `${one.type.startsWith('x-') ? 'An' : 'A'} ${one.type} exchange with ${counted(one.binding_count, 'binding')}; ${flags(one)}.`,
+  one.arguments.Policy && ' Its IAM Policy is only stored, and neither grants nor limits anything.',
   one.creator && ` Declared by ${one.creator}.`,
   one.alternate && [' Unmatched messages go to ', link(['exchanges', one.alternate], one.alternate), '.'],
   policyFacts(one),
@@ -92,15 +102,15 @@ export const exchange = (page, name) => {
         'div',
         { class: 'title' },
         h('h1', {}, name),
-        !described.internal && page.may('write', 'topic') && publishButton(page, name),
+        !described.internal && !isSns(described) && page.may('write', 'topic') && publishButton(page, name),
       ),
       h('p', { class: 'quiet' }, facts(described)),
       h('div', {}, argumentLines(described.arguments)),
       h('h2', {}, 'Where would a message go?'),
-      test.draw(trial),
-      h('h2', {}, 'Bindings'),
+      test.draw(trial, isSns(described)),
+      h('h2', {}, isSns(described) ? 'Subscriptions' : 'Bindings'),
       list.draw(rows(bound), bound.next),
-      h('div', { class: 'bar' }, page.may('read', 'topic') && bindButton(page, { source: name })),
+      h('div', { class: 'bar' }, !isSns(described) && page.may('read', 'topic') && bindButton(page, { source: name })),
     ],
   };
 };

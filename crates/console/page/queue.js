@@ -151,6 +151,8 @@ const configs = (page, name) => ({
     }));
     return [
       configTable(page, 'queue', name, rows),
+      queue.has_access_policy &&
+        h('p', { class: 'quiet' }, 'Its IAM Policy is only stored, and neither grants nor limits anything.'),
       page.may('delete', 'group') &&
         h(
           'div',

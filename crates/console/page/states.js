@@ -47,7 +47,8 @@
  * @typedef {Queue & {
  *   partitions: Partition[], workers: Worker[], history: Rates[], source_queues: string[],
  *   configs: Record<string, string>, default_configs: Record<string, string>, owner: string | null,
- *   has_own_dead_letters: boolean, hasOnTopic: (operation: string) => boolean,
+ *   has_own_dead_letters: boolean, has_access_policy: boolean,
+ *   hasOnTopic: (operation: string) => boolean,
  *   dropped: Record<string, number>, dead_letter_route?: LetterRoute | null,
  *   policy?: string | null, operator_policy?: string | null, config_policies?: Record<string, string>,
  * }} Description

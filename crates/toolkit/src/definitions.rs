@@ -94,6 +94,11 @@ impl Definitions {
             parameters: Vec::new(),
             omitted: Vec::new(),
         };
+        let topics = topology.sns_topics.iter();
+        all.omitted
+            .extend(topics.map(|name| {
+                format!("the SNS topic {name:?} is left out, because RabbitMQ has no such type")
+            }));
         all.add_queues(&topology);
         all.add_bindings(topology.bindings().await?);
         all.add_policies(topology.policies);

@@ -183,6 +183,7 @@ pub(super) fn description(one: &QueueDescription) -> v1::DescribeQueueResponse {
         configs: configs.collect(),
         history: one.history.iter().map(rates).collect(),
         has_own_dead_letters: one.has_own_dead_letters,
+        has_access_policy: one.queue.extras.has_access_policy(),
         dropped: one
             .totals
             .drops

@@ -38,6 +38,9 @@ pub(crate) struct Flags {
     /// and the RabbitMQ API's 15672, or PORT + 3 to PORT + 7 if PORT is not 7171
     #[arg(long, value_name = "PORT", default_value_t = DEFAULT_PORT, value_parser = clap::value_parser!(u16).range(1..=MAX_PORT))]
     port: u16,
+    /// Declare this disk encrypted, so that SQS's queues may have SqsManagedSseEnabled
+    #[arg(long, env = "TIDELOG__SQS__DISKS_ARE_ENCRYPTED")]
+    disks_are_encrypted: bool,
     /// A directory, or the URL of an object store, for old records and restore points
     #[arg(long, value_name = "URL")]
     bucket: Option<String>,
@@ -88,6 +91,7 @@ fn config(index: u32, flags: &Flags, dir: &Path) -> Result<Config> {
     let mut config = config.map_err(|error| Failure::usage(error.to_string()))?;
     VERSION.clone_into(&mut config.version);
     config.schema_compiler = super::schema::compiler();
+    config.sqs.disks_are_encrypted = flags.disks_are_encrypted;
     config.bucket = flags.bucket_access.load(flags.bucket.as_deref())?;
     Ok(config)
 }

@@ -227,6 +227,8 @@ pub struct QueueDetails {
     pub has_own_topic: bool,
     /// True if the queue's topic and its dead-letter queue were both created for it.
     pub has_own_dead_letters: bool,
+    /// True if an SQS client has set the attribute `Policy`. It is only stored, and grants nothing.
+    pub has_access_policy: bool,
     /// The records that were dropped since the queue's coordinator last changed, by reason, such as
     /// `expired` or `no_route`.
     pub dropped: BTreeMap<String, u64>,

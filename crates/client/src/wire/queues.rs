@@ -106,6 +106,7 @@ pub(crate) async fn describe(channel: Channel, queue: &str, timeout: Duration) -
         source_queues: response.source_queues,
         has_own_topic: queue.has_own_topic,
         has_own_dead_letters: response.has_own_dead_letters,
+        has_access_policy: response.has_access_policy,
         dropped: response.dropped,
         dead_lettered: response.dead_lettered,
         policy: queue.policy,

@@ -13,6 +13,8 @@ pub struct Topology {
     /// Sorted by the cluster's names.
     pub queues: Vec<VhostQueue>,
     pub policies: Vec<PolicyEntry>,
+    /// RabbitMQ has no such type, so the other lists leave these out.
+    pub sns_topics: BTreeSet<String>,
     exchanges: Vec<ExchangeDescription>,
     vhost: Option<String>,
     routing: Exchanges,
@@ -22,8 +24,10 @@ impl Topology {
     pub async fn read(admin: &Admin, vhost: Option<&str>) -> Result<Self> {
         let scope = vhost.unwrap_or(ROOT);
         let (routing, mut names) = (admin.exchanges(scope), Names::within(scope));
-        let (mut queues, exchanges, policies) =
+        let (mut queues, mut exchanges, policies) =
             tokio::try_join!(routing.list_queues(), routing.list(), policies(admin, vhost))?;
+        let sns_topics = exchanges.extract_if(.., |one| one.exchange.kind == "sns");
+        let sns_topics = sns_topics.map(|one| one.exchange.name).collect();
         for queue in &queues {
             names.note_vhost(&queue.vhost, &queue.name);
         }
@@ -39,6 +43,7 @@ impl Topology {
             queues,
             policies,
             exchanges,
+            sns_topics,
             vhost: vhost.map(str::to_owned),
             routing,
         })
@@ -73,6 +78,7 @@ impl Topology {
     pub async fn bindings(&self) -> Result<Vec<BindingEntry>> {
         let all = self.routing.all_bindings().await?.into_iter();
         Ok(all
+            .filter(|one| !self.sns_topics.contains(&one.source))
             .filter_map(|one| self.names.binding(&one))
             .filter(|one| is_shown(self.vhost.as_deref(), &one.vhost))
             .collect())

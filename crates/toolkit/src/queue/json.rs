@@ -75,6 +75,7 @@ pub struct ShownDescription<'a> {
     /// The queues whose dead letters this queue holds.
     source_queues: &'a [String],
     has_own_dead_letters: bool,
+    has_access_policy: bool,
     dropped: &'a BTreeMap<String, u64>,
     dead_lettered: u64,
     dead_letter_route: Option<ShownRoute<'a>>,
@@ -288,6 +289,7 @@ impl<'a> ShownDescription<'a> {
             owner: details.owner.as_deref(),
             source_queues: &details.source_queues,
             has_own_dead_letters: details.has_own_dead_letters,
+            has_access_policy: details.has_access_policy,
             dropped: &details.dropped,
             dead_lettered: details.dead_lettered,
             dead_letter_route: details.dead_letter_route.as_ref().map(Into::into),

@@ -24,7 +24,7 @@ pub(crate) struct DescribeFlags {
 pub(crate) struct RouteFlags {
     /// Exchange name; '' or amq.default is the default exchange, whose keys are queue names
     exchange: String,
-    /// The message's routing key
+    /// The message's routing key; at an SNS topic, its body
     key: Option<String>,
     /// A header of the message, as NAME=TEXT or NAME:=JSON; repeatable
     #[arg(short = 'H', long, value_name = "NAME=VALUE", value_parser = parse_argument)]
@@ -56,6 +56,9 @@ pub(super) async fn describe(flags: &DescribeFlags) -> Result<()> {
         all.extend((!bindings.is_empty()).then(|| tables::bindings(&bindings, wide)));
         all
     })?;
+    if exchange.exchange.arguments.contains_key("Policy") {
+        tables::report_access_policy("topic");
+    }
     let hidden = exchange.binding_count.saturating_sub(bindings.len() as u64);
     if hidden > 0 {
         report!(

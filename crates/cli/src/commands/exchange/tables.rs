@@ -4,6 +4,7 @@ use tidelog_client::{Destination, ExchangeBinding, ExchangeDescription, QueueUse
 use tidelog_toolkit::exchanges::arguments_text;
 
 use crate::output::{Columns, or_dash, unless_empty};
+use crate::report;
 
 pub(super) fn exchanges(all: &[ExchangeDescription], wide: bool) -> Columns {
     let mut names = vec!["EXCHANGE", "TYPE", "BINDINGS", "FLAGS", "ALTERNATE"];
@@ -106,6 +107,14 @@ pub(crate) fn queue_use(queue: &QueueUse) -> Vec<Columns> {
         tables.push(columns);
     }
     tables
+}
+
+/// Warns that the access policy of an SQS queue or an SNS topic is not evaluated.
+pub(crate) fn report_access_policy(owner: &str) {
+    report!(
+        "tidelog: the {owner}'s IAM Policy is only stored, and neither grants nor limits anything; \
+         `tidelog acl list` shows the rights"
+    );
 }
 
 fn flags(all: &[(&str, bool)]) -> String {

@@ -73,6 +73,9 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
         tables
     })?;
     cells::report_hindrance(&queue.summary);
+    if details.has_access_policy {
+        exchange::tables::report_access_policy("queue");
+    }
     Ok(())
 }
 
