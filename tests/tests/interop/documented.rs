@@ -27,6 +27,7 @@ const DOCUMENTS: &[&str] = &[
     "docs/using/rabbitmq-api.md",
     "docs/using/rabbitmq-policies.md",
     "docs/using/sqs.md",
+    "docs/using/sns.md",
     "docs/using/kafka.md",
     "docs/using/grpc.md",
     "docs/using/command-line.md",
