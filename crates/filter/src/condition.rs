@@ -3,27 +3,36 @@
 use std::net::IpAddr;
 use std::ops::{Bound, RangeBounds as _};
 
-use crate::json::Json;
+use crate::json::{Json, Long};
 
 /// Part of a text that one step compares, in bytes.
 pub(crate) const STEP_BYTES: usize = 16;
 /// Maximum number of a pattern's asterisks.
 const MAX_WILDCARDS: usize = 10;
+/// The steps for parsing an address.
+const ADDRESS_STEPS: usize = 12;
 
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Condition {
     Null,
     Flag(bool),
     Range(Bound<f64>, Bound<f64>),
+    Long(Long),
     /// The texts between the asterisks of a pattern. An exact text is one part.
-    Text {
-        parts: Box<[Box<str>]>,
-        ignores_case: bool,
-    },
+    Text(Box<[Box<str>]>),
+    AnyCase(Box<str>, Place),
     /// An address, and the number of its leading bits that count.
     Network(IpAddr, u32),
     Exists(bool),
     NoneOf(Box<[Self]>),
+}
+
+/// The part of a text that is compared.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Place {
+    Whole,
+    Start,
+    End,
 }
 
 /// The error is advice.
@@ -35,21 +44,32 @@ impl Condition {
             Json::Null => Ok(Self::Null),
             Json::Flag(flag) => Ok(Self::Flag(*flag)),
             Json::Number(number) => Ok(Self::equal_to(*number)),
-            Json::Text(text) => Ok(Self::text(&[text], false)),
+            Json::Long(long) => Ok(Self::Long(*long)),
+            Json::Text(text) => Ok(Self::text(&[text])),
             Json::List(_) => Err("list strings, numbers, true, false, null or operators, and no arrays"),
             Json::Object(_) => match operator(value)? {
                 ("anything-but", operand) => none_of(operand),
                 ("numeric", operand) => range(operand).ok_or(
-                    r#"give numeric a comparison such as [">", 0], or a rising range such as [">", 0, "<=", 5]"#,
+                    "give numeric a comparison such as [\">\", 0], or a rising range such as \
+                     [\">\", 0, \"<=\", 5], with numbers of up to 15 digits",
                 ),
-                ("cidr", operand) => network(operand).ok_or("give cidr a network such as \"10.0.0.0/24\""),
+                ("cidr", operand) => network(operand)
+                    .ok_or("give cidr a network such as \"10.0.0.0/24\"; list a single address as a string"),
+                ("exactly", text @ Json::Text(_)) => Self::parse(text),
                 ("exists", Json::Flag(exists)) => Ok(Self::Exists(*exists)),
                 ("exists", _) => Err("give exists true or false"),
                 (name @ ("prefix" | "suffix"), inner @ Json::Object(_)) => match operator(inner)? {
-                    ("equals-ignore-case", operand) => pattern(name, operand, true),
+                    ("equals-ignore-case", Json::Text(text)) => {
+                        let place = if name == "prefix" {
+                            Place::Start
+                        } else {
+                            Place::End
+                        };
+                        Ok(Self::AnyCase((**text).into(), place))
+                    }
                     _ => Err("give prefix and suffix a string, or equals-ignore-case"),
                 },
-                (name, operand) => pattern(name, operand, false),
+                (name, operand) => pattern(name, operand),
             },
         }
     }
@@ -58,18 +78,8 @@ impl Condition {
         Self::Range(Bound::Included(number), Bound::Included(number))
     }
 
-    fn text(parts: &[&str], ignores_case: bool) -> Self {
-        let kept = |part: &&str| {
-            if ignores_case {
-                folded(part).into()
-            } else {
-                (*part).into()
-            }
-        };
-        Self::Text {
-            parts: parts.iter().map(kept).collect(),
-            ignores_case,
-        }
+    fn text(parts: &[&str]) -> Self {
+        Self::Text(parts.iter().map(|part| (*part).into()).collect())
     }
 
     /// Returns the number of values that it holds.
@@ -83,13 +93,10 @@ impl Condition {
     /// Returns an upper bound of the steps for comparing a text of this length.
     pub(crate) fn steps(&self, text_bytes: usize) -> usize {
         match self {
-            Self::Text {
-                ignores_case: true, ..
-            } => 1 + text_bytes,
-            Self::Text { parts, .. } if parts.len() > 2 => parts.len() + text_bytes / 4,
-            Self::Text { parts, .. } => {
-                1 + text_bytes.min(parts.iter().map(|part| part.len()).sum()) / STEP_BYTES
-            }
+            Self::AnyCase(wanted, _) => 4 + 2 * text_bytes.min(wanted.len()),
+            Self::Text(parts) if parts.len() > 2 => 4 * parts.len() + text_bytes / 2,
+            Self::Text(parts) => 1 + text_bytes.min(parts.iter().map(|part| part.len()).sum()) / STEP_BYTES,
+            Self::Network(..) => ADDRESS_STEPS,
             Self::NoneOf(all) => all.iter().map(|one| one.steps(text_bytes)).sum(),
             _ => 1,
         }
@@ -101,10 +108,9 @@ impl Condition {
             (Self::Null, Json::Null) => true,
             (Self::Flag(wanted), Json::Flag(flag)) => wanted == flag,
             (Self::Range(low, high), Json::Number(number)) => (*low, *high).contains(number),
-            (Self::Text { parts, ignores_case }, Json::Text(text)) if *ignores_case => {
-                fits(parts, &folded(text))
-            }
-            (Self::Text { parts, .. }, Json::Text(text)) => fits(parts, text),
+            (Self::Long(wanted), Json::Long(long)) => wanted == long,
+            (Self::Text(parts), Json::Text(text)) => fits(parts, text),
+            (Self::AnyCase(wanted, place), Json::Text(text)) => fits_any_case(wanted, *place, text),
             (Self::Network(network, bits), Json::Text(text)) => is_within(text, *network, *bits),
             (Self::Exists(exists), _) => *exists,
             (Self::NoneOf(all), _) => !all.iter().any(|one| one.matches(value)),
@@ -113,8 +119,27 @@ impl Condition {
     }
 }
 
-fn folded(text: &str) -> String {
-    text.chars().flat_map(char::to_lowercase).collect()
+/// As at AWS, each wanted character may stand in lower or in upper case, so "ß" takes "SS".
+fn fits_any_case(wanted: &str, place: Place, text: &str) -> bool {
+    let strip_any = |rest, one: char| {
+        strip(rest, place, std::iter::once(one))
+            .or_else(|| strip(rest, place, one.to_lowercase()))
+            .or_else(|| strip(rest, place, one.to_uppercase()))
+    };
+    let rest = match place {
+        Place::End => wanted.chars().try_rfold(text, strip_any),
+        _ => wanted.chars().try_fold(text, strip_any),
+    };
+    rest.is_some_and(|rest| place != Place::Whole || rest.is_empty())
+}
+
+fn strip(text: &str, place: Place, mut spelling: impl DoubleEndedIterator<Item = char>) -> Option<&str> {
+    let mut rest = text.chars();
+    let is_there = match place {
+        Place::End => spelling.rev().all(|one| rest.next_back() == Some(one)),
+        _ => spelling.all(|one| rest.next() == Some(one)),
+    };
+    is_there.then_some(rest.as_str())
 }
 
 fn fits(parts: &[Box<str>], text: &str) -> bool {
@@ -124,7 +149,11 @@ fn fits(parts: &[Box<str>], text: &str) -> bool {
     let inner = text
         .strip_prefix(&**first)
         .and_then(|rest| rest.strip_suffix(&**last));
-    let behind = |rest: &'_ str, part: &str| rest.find(part).map(|at| at + part.len());
+    // A search first reads the whole part, but only the text's length is charged.
+    let behind = |rest: &'_ str, part: &str| {
+        rest.len().checked_sub(part.len())?;
+        rest.find(part).map(|at| at + part.len())
+    };
     inner
         .and_then(|inner| {
             middle
@@ -150,11 +179,11 @@ fn operator<'a>(object: &'a Json<'a>) -> Result<(&'a str, &'a Json<'a>), &'stati
     }
 }
 
-fn pattern(operator: &str, operand: &Json<'_>, ignores_case: bool) -> ParseResult {
+fn pattern(operator: &str, operand: &Json<'_>) -> ParseResult {
     Ok(match (operator, operand) {
-        ("prefix", Json::Text(text)) => Condition::text(&[text, ""], ignores_case),
-        ("suffix", Json::Text(text)) => Condition::text(&["", text], ignores_case),
-        ("equals-ignore-case", Json::Text(text)) => Condition::text(&[text], true),
+        ("prefix", Json::Text(text)) => Condition::text(&[text, ""]),
+        ("suffix", Json::Text(text)) => Condition::text(&["", text]),
+        ("equals-ignore-case", Json::Text(text)) => Condition::AnyCase((**text).into(), Place::Whole),
         ("wildcard", Json::Text(text)) => wildcard(text)?,
         ("prefix" | "suffix" | "equals-ignore-case" | "wildcard", _) => {
             return Err("give prefix, suffix, equals-ignore-case and wildcard a string");
@@ -162,7 +191,7 @@ fn pattern(operator: &str, operand: &Json<'_>, ignores_case: bool) -> ParseResul
         _ => {
             return Err(
                 "use the operators prefix, suffix, equals-ignore-case and wildcard, or outside \
-                        anything-but also numeric, cidr and exists",
+                 anything-but also numeric, cidr and exists",
             );
         }
     })
@@ -184,14 +213,12 @@ fn wildcard(text: &str) -> ParseResult {
         }
     }
     parts.push(part.into());
-    Ok(Condition::Text {
-        parts: parts.into(),
-        ignores_case: false,
-    })
+    Ok(Condition::Text(parts.into()))
 }
 
 fn none_of(operand: &Json<'_>) -> ParseResult {
-    const ADVICE: &str = "give anything-but strings, numbers, or an operator with strings that are not empty";
+    const ADVICE: &str = "give anything-but strings, numbers of up to 15 digits, or an operator with strings \
+                          that are not empty";
     let (name, operand) = match operand {
         Json::Object(_) => operator(operand).map(|(name, inner)| (Some(name), inner))?,
         _ => (None, operand),
@@ -202,7 +229,7 @@ fn none_of(operand: &Json<'_>) -> ParseResult {
     };
     let excluded = |item: &Json<'_>| match (name, items.first(), item) {
         (Some("prefix" | "suffix"), _, Json::Text(text)) if text.is_empty() => Err(ADVICE),
-        (Some(name), ..) => pattern(name, item, false),
+        (Some(name), ..) => pattern(name, item),
         (None, Some(Json::Text(_)), Json::Text(_)) | (None, Some(Json::Number(_)), Json::Number(_)) => {
             Condition::parse(item)
         }
@@ -243,5 +270,5 @@ fn network(operand: &Json<'_>) -> Option<Condition> {
     let Json::Text(text) = operand else { return None };
     let (address, bits) = text.split_once('/')?;
     let (address, bits): (IpAddr, u32) = (address.parse().ok()?, bits.parse().ok()?);
-    (bits <= if address.is_ipv4() { 32 } else { 128 }).then_some(Condition::Network(address, bits))
+    (bits < if address.is_ipv4() { 32 } else { 128 }).then_some(Condition::Network(address, bits))
 }

@@ -13,10 +13,19 @@ pub(crate) enum Json<'a> {
     Null,
     Flag(bool),
     Number(f64),
+    /// An integer that an `f64` would round, such as a long id. As at AWS, it is equal only to
+    /// itself, and in no range.
+    Long(Long),
     Text(Cow<'a, str>),
     List(Box<[Self]>),
     /// A name may occur twice.
     Object(Box<[Member<'a>]>),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Long {
+    is_negative: bool,
+    magnitude: u64,
 }
 
 /// The order of an object's members.
@@ -27,6 +36,17 @@ pub(crate) enum Order {
 }
 
 impl<'a> Json<'a> {
+    fn integer(is_negative: bool, magnitude: u64) -> Self {
+        let rounded = magnitude as f64;
+        if magnitude > 1 << f64::MANTISSA_DIGITS && rounded.to_string() != magnitude.to_string() {
+            return Self::Long(Long {
+                is_negative,
+                magnitude,
+            });
+        }
+        Self::Number(if is_negative { -rounded } else { rounded })
+    }
+
     pub(crate) fn parse(text: &'a str, order: Order) -> serde_json::Result<Self> {
         read(serde_json::Deserializer::from_str(text), order).or_else(|error| {
             let whole = without_half_pairs(text).ok_or(error)?;
@@ -86,11 +106,11 @@ impl<'de> Visitor<'de> for Order {
     }
 
     fn visit_i64<E>(self, value: i64) -> Result<Json<'de>, E> {
-        Ok(Json::Number(value as f64))
+        Ok(Json::integer(value < 0, value.unsigned_abs()))
     }
 
     fn visit_u64<E>(self, value: u64) -> Result<Json<'de>, E> {
-        Ok(Json::Number(value as f64))
+        Ok(Json::integer(false, value))
     }
 
     fn visit_f64<E>(self, value: f64) -> Result<Json<'de>, E> {

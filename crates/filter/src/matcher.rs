@@ -1,6 +1,5 @@
 //! Walks a message along a policy's keys. Keys below one array must match in the same element.
 
-use std::slice;
 use std::sync::Arc;
 
 use crate::condition::STEP_BYTES;
@@ -24,7 +23,11 @@ impl<'a> Attribute<'a> {
         let text = str::from_utf8(self.value).ok()?;
         let typed = match self.data_type.split('.').next() {
             Some("Binary") => return None,
-            Some("Number") => text.parse().ok().map(Json::Number),
+            // A number is read as in a policy. It may also have a spelling that JSON lacks.
+            Some("Number") => match Json::parse(text, Order::ByName) {
+                Ok(number @ (Json::Number(_) | Json::Long(_))) => Some(number),
+                _ => text.parse().ok().map(Json::Number),
+            },
             _ if self.data_type == "String.Array" => {
                 let parsed = Json::parse(text, Order::ByName).ok();
                 parsed.filter(|parsed| matches!(parsed, Json::List(_)))
@@ -43,7 +46,7 @@ pub struct OutOfSteps;
 pub struct Matcher<'a> {
     body: &'a str,
     attributes: Vec<Attribute<'a>>,
-    /// By scope.
+    /// The attributes and the body, once they are parsed.
     trees: [Option<Json<'a>>; 2],
     steps: Steps,
 }
@@ -75,8 +78,10 @@ impl<'a> Matcher<'a> {
             return Ok(false);
         };
         for keys in &policy.alternatives {
-            if self.steps.object(Fields { members, skip: 0 }, keys, 0)? != Fit::No {
-                return Ok(true);
+            for goal in Goal::all_of(keys) {
+                if self.steps.object(Fields { members, skip: 0 }, goal)? {
+                    return Ok(true);
+                }
             }
         }
         Ok(false)
@@ -98,41 +103,49 @@ impl<'a> Matcher<'a> {
     }
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Fit {
-    No,
-    /// All the keys are missing, and may be.
-    ByAbsence,
-    ByValue,
+/// The keys that a part of the message must match. A set has one bit for each key.
+#[derive(Clone, Copy)]
+struct Goal<'a> {
+    keys: &'a [Arc<Key>],
+    /// Number of the bytes of all paths that are already matched.
+    at: usize,
+    /// The keys that must have a matching value in this part.
+    present: u32,
+    /// The keys that must have no value in it. An array counts only with the element that has the
+    /// present keys, if it has any.
+    absent: u32,
 }
 
-impl Fit {
-    fn of_missing(keys: &[Arc<Key>]) -> Self {
-        if keys.iter().all(|key| key.may_be_absent) {
-            Self::ByAbsence
-        } else {
-            Self::No
-        }
+impl<'a> Goal<'a> {
+    /// Returns one goal for each choice of the keys that are absent.
+    fn all_of(keys: &'a [Arc<Key>]) -> impl Iterator<Item = Self> {
+        let set = |has: fn(&Key) -> bool| keys.iter().rfold(0, |set, key| (set << 1) | u32::from(has(key)));
+        let always = set(|key| key.may_be_absent && key.conditions.len() == 1);
+        subsets(set(|key| key.may_be_absent) ^ always).map(move |chosen| Self {
+            keys,
+            at: 0,
+            present: ((1 << keys.len()) - 1) ^ always ^ chosen,
+            absent: always | chosen,
+        })
     }
 
-    /// Joins the fits of different keys.
-    fn and(self, other: Self) -> Self {
-        if self.min(other) == Self::No {
-            Self::No
-        } else {
-            self.max(other)
-        }
+    /// Returns the next name of a key's path, or `None` if the path ends here.
+    fn name(self, key: &Key) -> Option<&str> {
+        key.path.get(self.at..)?.split('.').next()
     }
 
-    /// Joins the fits of the same keys in different places. One value is enough, but a key is
-    /// absent only if it is so everywhere.
-    fn or(self, other: Self) -> Self {
-        if self.max(other) == Self::ByValue {
-            Self::ByValue
-        } else {
-            self.min(other)
-        }
+    /// True if the first key ends here. No other key can.
+    fn ends_here(self) -> bool {
+        self.keys[0].path.len() < self.at
     }
+
+    const fn with(self, present: u32) -> Self {
+        Self { present, ..self }
+    }
+}
+
+fn subsets(set: u32) -> impl Iterator<Item = u32> {
+    std::iter::successors(Some(set), move |last| Some(last.checked_sub(1)? & set))
 }
 
 /// Members in the order of their names, whose first `skip` bytes are equal and already matched.
@@ -165,7 +178,7 @@ impl<'a> Fields<'a> {
     }
 }
 
-/// The steps that are left. In its methods, the first `at` bytes of all paths are matched.
+/// The steps that are left. Its methods return true if a part of the message meets the goal.
 struct Steps(usize);
 
 impl Steps {
@@ -174,82 +187,118 @@ impl Steps {
         Ok(())
     }
 
-    fn object(&mut self, fields: Fields<'_>, keys: &[Arc<Key>], at: usize) -> Result<Fit, OutOfSteps> {
-        fn name_of(key: &Key, at: usize) -> Option<&str> {
-            key.path.get(at..)?.split('.').next()
-        }
-        let mut fit = Fit::ByAbsence;
-        for alike in keys.chunk_by(|one, other| name_of(one, at) == name_of(other, at)) {
-            fit = fit.and(match name_of(&alike[0], at) {
-                Some(name) => {
-                    self.spend(4 + 4 * name.len() / STEP_BYTES)?;
-                    self.field(fields.named(name), alike, at + name.len() + 1)?
-                }
+    fn object(&mut self, fields: Fields<'_>, mut goal: Goal<'_>) -> Result<bool, OutOfSteps> {
+        while let Some(first) = goal.keys.first() {
+            let name = goal.name(first);
+            let alike = goal.keys[1..].iter().take_while(|key| goal.name(key) == name);
+            let (keys, later) = goal.keys.split_at(1 + alike.count());
+            let own = Goal {
+                keys,
+                at: goal.at + name.map_or(0, str::len) + 1,
+                present: goal.present & ((1 << keys.len()) - 1),
+                absent: goal.absent & ((1 << keys.len()) - 1),
+            };
+            // Each search halves the members until one is left.
+            let halvings = 1 + fields.members.len().max(1).ilog2() as usize;
+            self.spend((goal.keys.len() + halvings) * (3 + (own.at - goal.at) / STEP_BYTES))?;
+            let is_met = match name {
+                Some(name) => self.field(fields.named(name), own)?,
                 // An object is not a value.
-                None => Fit::of_missing(alike),
-            });
-            if fit == Fit::No {
-                break;
+                None => own.present == 0,
+            };
+            if !is_met {
+                return Ok(false);
             }
+            goal.keys = later;
+            goal.present >>= keys.len();
+            goal.absent >>= keys.len();
         }
-        Ok(fit)
+        Ok(true)
     }
 
     fn field(
         &mut self,
         (whole, dotted): (&[Member<'_>], Fields<'_>),
-        keys: &[Arc<Key>],
-        at: usize,
-    ) -> Result<Fit, OutOfSteps> {
+        goal: Goal<'_>,
+    ) -> Result<bool, OutOfSteps> {
         match (whole, dotted.members) {
-            ([], []) => return Ok(Fit::of_missing(keys)),
-            ([(_, value)], []) => return self.value(value, keys, at),
-            ([], _) => return self.object(dotted, keys, at),
+            _ if goal.present | goal.absent == 0 => return Ok(true),
+            ([], []) => return Ok(goal.present == 0),
+            ([(_, value)], []) => return self.value(value, goal),
+            ([], _) => return self.object(dotted, goal),
             _ => {}
         }
-        // The name occurs several times, and each key may match in another place.
-        let mut fit = Fit::ByAbsence;
-        for key in keys.iter().map(slice::from_ref) {
-            let values = whole.iter().map(|(_, value)| value);
-            fit = fit.and(self.any(values, key, at)?.or(self.object(dotted, key, at)?));
-        }
-        Ok(fit)
-    }
-
-    fn any<'a>(
-        &mut self,
-        values: impl Iterator<Item = &'a Json<'a>>,
-        keys: &[Arc<Key>],
-        at: usize,
-    ) -> Result<Fit, OutOfSteps> {
-        let mut fit = Fit::of_missing(keys);
-        for value in values {
-            fit = fit.or(self.value(value, keys, at)?);
-            if fit == Fit::ByValue {
-                break;
+        // The name occurs in several places, and each may have some of the keys. Bit N is set if
+        // the places so far have the set N between them.
+        let mut found = 1_u64;
+        for place in whole.iter().map(Some).chain([None]) {
+            let earlier = std::mem::take(&mut found);
+            for own in subsets(goal.present) {
+                let is_met = match place {
+                    Some((_, value)) => self.value(value, goal.with(own))?,
+                    None => self.object(dotted, goal.with(own))?,
+                };
+                for other in subsets(goal.present ^ own).take_while(|_| is_met) {
+                    self.spend(1)?;
+                    found |= ((earlier >> other) & 1) << (other | own);
+                }
             }
         }
-        Ok(fit)
+        Ok((found >> goal.present) & 1 == 1)
     }
 
-    fn value(&mut self, value: &Json<'_>, keys: &[Arc<Key>], at: usize) -> Result<Fit, OutOfSteps> {
+    fn list(&mut self, items: &[Json<'_>], goal: Goal<'_>) -> Result<bool, OutOfSteps> {
+        if goal.present == 0 {
+            for item in items {
+                if !self.value(item, goal)? {
+                    return Ok(false);
+                }
+            }
+            return Ok(true);
+        }
+        // If a key ends here and others go on, a plain value counts together with any element.
+        let is_mixed = goal.ends_here() && goal.keys.len() > 1;
+        let is_apart = |item: &&Json<'_>| is_mixed && !matches!(item, Json::List(_) | Json::Object(_));
+        if is_mixed {
+            self.spend(items.len())?;
+            for item in items.iter().filter(is_apart) {
+                if goal.absent & 1 == 1 {
+                    return Ok(false);
+                }
+                if goal.present & 1 == 1 && self.value(item, goal.with(1))? {
+                    if self.list(items, goal.with(goal.present ^ 1))? {
+                        return Ok(true);
+                    }
+                    break;
+                }
+            }
+        }
+        for item in items.iter().filter(|item| !is_apart(item)) {
+            if self.value(item, goal)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    fn value(&mut self, value: &Json<'_>, goal: Goal<'_>) -> Result<bool, OutOfSteps> {
         self.spend(1)?;
         let text_bytes = match value {
-            Json::List(items) => return self.any(items.iter(), keys, at),
-            Json::Object(members) => return self.object(Fields { members, skip: 0 }, keys, at),
+            Json::List(items) => return self.list(items, goal),
+            Json::Object(members) => return self.object(Fields { members, skip: 0 }, goal),
             Json::Text(text) => text.len(),
             _ => 0,
         };
-        // The key that ends here comes first.
-        let Some((own, deeper)) = keys.split_first().filter(|(own, _)| own.path.len() < at) else {
-            return Ok(Fit::of_missing(keys));
-        };
-        for condition in &own.conditions {
+        let own = u32::from(goal.ends_here());
+        if goal.present == 0 || goal.present != own {
+            return Ok(goal.present == 0 && goal.absent & own == 0);
+        }
+        for condition in &goal.keys[0].conditions {
             self.spend(condition.steps(text_bytes))?;
             if condition.matches(value) {
-                return Ok(Fit::ByValue.and(Fit::of_missing(deeper)));
+                return Ok(true);
             }
         }
-        Ok(Fit::No)
+        Ok(false)
     }
 }

@@ -15,7 +15,14 @@ const MAX_COMBINATIONS: usize = 150;
 const MAX_VALUES: usize = 1000;
 /// Maximum length of a key with those around it, in bytes.
 const MAX_PATH_BYTES: usize = 512;
+/// Maximum number of the alternatives that are built on the way. It limits the time for parsing.
+const MAX_JOINS: usize = 10 * MAX_COMBINATIONS;
 const OR: &str = "$or";
+/// Names that AWS refuses as keys below `$or`.
+const RESERVED: &str = "exactly equals-ignore-case prefix suffix anything-but exists wildcard numeric cidr \
+                        = < <= > >= regex not-wildcard not-equals-ignore-case date-after date-on-or-after \
+                        date-before date-on-or-before in-date-range ip-address-in-range \
+                        ip-address-not-in-range";
 
 /// The part of a message that a policy reads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -76,6 +83,13 @@ pub(crate) struct Key {
     combinations: usize,
 }
 
+impl Key {
+    /// Orders paths name by name: a dot comes before every other byte.
+    fn rank(&self) -> impl Iterator<Item = Option<u8>> {
+        self.path.bytes().map(|byte| (byte != b'.').then_some(byte))
+    }
+}
+
 /// Keys that must all match.
 type Alternative = Vec<Arc<Key>>;
 
@@ -100,8 +114,22 @@ impl Policy {
             Ok(_) => return refuse("it is not an object", advice),
             Err(error) => return refuse(format!("it is not JSON: {error}"), advice),
         };
-        let mut parser = Parser { scope, values: 0 };
-        let mut alternatives = parser.object(&members, "", 1)?;
+        let read = |or| {
+            let mut parser = Parser {
+                scope,
+                or,
+                values: 0,
+                joins: 0,
+            };
+            parser
+                .object(&members, "", 1)
+                .map_err(|error| (parser.values, error))
+        };
+        // As at AWS, `$or` is an ordinary key in a policy that is valid only then. If neither
+        // reading is valid, the one that got further has the error.
+        let mut alternatives = read(Or::Outside).or_else(|(values, error)| {
+            read(Or::Ordinary).map_err(|(more, other)| if more > values { other } else { error })
+        })?;
         let combinations = |keys: &Alternative| {
             keys.iter()
                 .fold(1, |all, key| key.combinations.saturating_mul(all))
@@ -115,15 +143,26 @@ impl Policy {
             return too_complex();
         }
         for keys in &mut alternatives {
-            keys.sort_by(|one, other| one.path.split('.').cmp(other.path.split('.')));
+            keys.sort_by(|one, other| one.rank().cmp(other.rank()));
         }
         Ok(Some(Self { scope, alternatives }))
     }
 }
 
+/// The parser's place with regard to `$or`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Or {
+    Outside,
+    Inside,
+    /// It reads `$or` as a key like any other.
+    Ordinary,
+}
+
 struct Parser {
     scope: Scope,
+    or: Or,
     values: usize,
+    joins: usize,
 }
 
 impl Parser {
@@ -141,8 +180,9 @@ impl Parser {
             let path = [prefix, name].concat();
             let own = match value {
                 _ if path.len() > MAX_PATH_BYTES => return bad_key(&path, "use a key of up to 512 bytes"),
-                Json::List(items) if name == OR && matches!(items.first(), Some(Json::Object(_))) => {
-                    self.any_of(items, prefix, level)?
+                _ if name == OR && self.or != Or::Ordinary => self.any_of(value, prefix, level)?,
+                _ if self.or == Or::Inside && RESERVED.split(' ').any(|word| word == name) => {
+                    return bad_key(&path, "use no operator's name as a key below $or");
                 }
                 Json::List(items) => vec![vec![self.key(path, items, level)?]],
                 Json::Object(_) if self.scope == Scope::Attributes => {
@@ -155,23 +195,35 @@ impl Parser {
                 _ => return bad_key(&path, "put its value into an array"),
             };
             all = combine(&all, &own)?;
+            self.joins += all.len();
+            if self.joins > MAX_JOINS {
+                return too_complex();
+            }
         }
         Ok(all)
     }
 
     fn any_of(
         &mut self,
-        items: &[Json<'_>],
+        value: &Json<'_>,
         prefix: &str,
         level: usize,
     ) -> Result<Vec<Alternative>, PolicyError> {
-        let mut all = Vec::new();
+        let advice = "give it at least two objects, and nothing else";
+        let Json::List(items) = value else {
+            return bad_key(OR, advice);
+        };
+        let (mut all, around) = (Vec::new(), std::mem::replace(&mut self.or, Or::Inside));
         for item in items {
             match item {
                 _ if all.len() > MAX_COMBINATIONS => return too_complex(),
-                Json::Object(members) if items.len() > 1 => all.extend(self.object(members, prefix, level)?),
-                _ => return bad_key(OR, "give it at least two objects, and nothing else"),
+                Json::Object(members) => all.extend(self.object(members, prefix, level)?),
+                _ => return bad_key(OR, advice),
             }
+        }
+        self.or = around;
+        if items.len() < 2 {
+            return bad_key(OR, advice);
         }
         Ok(all)
     }
@@ -195,7 +247,7 @@ impl Parser {
     }
 }
 
-/// Joins each earlier alternative with each later one. As at AWS, a repeated key replaces the first.
+/// Joins each earlier alternative with each later one. As at AWS, a repeated key overrides.
 fn combine(earlier: &[Alternative], later: &[Alternative]) -> Result<Vec<Alternative>, PolicyError> {
     if earlier.len() * later.len() > MAX_COMBINATIONS {
         return too_complex();

@@ -15,6 +15,15 @@ fn each_operator_takes_and_refuses_values() {
     for (condition, taken, refused) in [
         (r#""north""#, r#""north""#, r#""North""#),
         ("100", "1e2", r#""100""#),
+        (
+            "1234567890123456789",
+            "1234567890123456789",
+            "1234567890123456788",
+        ),
+        ("1e18", "1000000000000000000", "1000000000000000001"),
+        (r#"{"exactly":"a"}"#, r#""a""#, r#""ab""#),
+        (r#"{"equals-ignore-case":"ßς😀"}"#, r#""SSΣ😀""#, r#""ssς😀""#),
+        (r#"{"prefix":{"equals-ignore-case":"nö"}}"#, r#""NÖrd""#, r#""N""#),
         ("null", "null", "false"),
         ("true", "true", r#""true""#),
         (r#"{"prefix":"no"}"#, r#""north""#, r#""snow""#),
@@ -54,6 +63,21 @@ fn keys_below_an_array_match_in_one_element() {
         lines
     ));
     assert!(!takes(r#"{"lines":{"tax":[{"exists":false}]}}"#, lines));
+}
+
+#[test]
+fn array_keeps_its_elements_apart_beside_a_dotted_name() {
+    let body = r#"{"a":[{"b":1},{"c":1},{"b":2,"c":2},7],"a.d":1}"#;
+    assert!(takes(r#"{"a":{"b":[2],"c":[2],"d":[1]}}"#, body));
+    assert!(!takes(r#"{"a":{"b":[1],"c":[1],"d":[1]}}"#, body));
+    assert!(takes(r#"{"a":[7],"a.b":[1]}"#, body));
+    assert!(!takes(r#"{"a":[{"exists":false}],"a.b":[1]}"#, body));
+}
+
+#[test]
+fn or_with_values_is_an_ordinary_key() {
+    let text = r#"{"$or":[{"prefix":"a"},{"suffix":"b"}]}"#;
+    assert!(takes(text, r#"{"$or":"ax"}"#) && !takes(text, r#"{"prefix":"a"}"#));
 }
 
 #[test]
@@ -131,6 +155,23 @@ fn wrong_policy_is_refused_with_advice() {
             "give anything-but",
         ),
         (r#"{"$or":[{"a":[1]}]}"#.to_owned(), "two objects"),
+        (
+            r#"{"$or":[{"a":[1]},{"cidr":[1]}]}"#.to_owned(),
+            "no operator's name",
+        ),
+        (r#"{"a":[{"cidr":"10.0.0.1/32"}]}"#.to_owned(), "single address"),
+        (
+            r#"{"a":[{"numeric":[">",9007199254740993]}]}"#.to_owned(),
+            "15 digits",
+        ),
+        (
+            format!(
+                r#"{{"$or":[{}{{"a":[1]}}]{}}}"#,
+                r#"{"a":[1]},"#.repeat(99),
+                r#","b":[1]"#.repeat(20)
+            ),
+            "too complex",
+        ),
         (
             r#"{"a":[1],"b":[1],"c":[1],"d":[1],"e":[1],"f":[1]}"#.to_owned(),
             "5 keys",
