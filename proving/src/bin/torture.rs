@@ -91,6 +91,11 @@ fn print(report: &Report, took: Duration) {
         "  redriven through SQS {} of {} orders, and a group found none twice",
         report.redrives.redriven, report.redrives.orders
     );
+    let sns = report.sns;
+    println!(
+        "  confirmed by SNS     {} with {} copies, requests repeated {}, changes of subscriptions {}",
+        sns.confirmed, sns.copies, sns.repeated, sns.changes
+    );
     let amqp = report.amqp;
     println!(
         "  confirmed by AMQP    {} on {} channels, nacks {}, consumers' acks {}, full prefetches {}",

@@ -10,6 +10,7 @@
 //!    trimmed, extended, deleted, restored and recreated. A queue's [`workers`] work off the first.
 //!    Two [`ordered`] queues have message ids, and one of them is used through SQS.
 //!    In [`redrives`], SQS moves dead letters back while a group reads their topic.
+//!    The publishers of [`sns`] reach five queues through two topics.
 //!    The publishers of [`amqp`] reach two queues through an exchange.
 //!    [`Copiers`] in Rust, librdkafka and Java use transactions. The [`registrar`] adds schemas.
 //! 3. The [`nemesis`] injects one fault after another. It kills, pauses, isolates and stops
@@ -51,6 +52,7 @@ mod rollback;
 pub mod security;
 pub mod senders;
 pub mod settle;
+pub mod sns;
 mod spares;
 mod sqs;
 mod steps;
@@ -188,6 +190,7 @@ pub struct Report {
     /// The counts of each queue with order per key.
     pub ordered: Vec<(&'static str, OrderedCounts)>,
     pub redrives: RedriveCounts,
+    pub sns: sns::SnsCounts,
     pub amqp: AmqpCounts,
     /// The results of the programs with transactions.
     pub copies: Vec<CopyCounts>,
@@ -235,6 +238,7 @@ pub async fn run(plan: Plan) -> Result<Report> {
     let workers = Workers::start(&client, &topic, &recorder, plan.seed).await?;
     let sqs = Arc::new(sqs::connect(&cluster, &client, plan.security).await?);
     let mut ordered = OrderedQueues::start(&client, Arc::clone(&sqs), &stop).await?;
+    let mut sns = sns::SnsLoad::start(Arc::clone(&sqs), &stop).await?;
     let mut redrives = Redrives::start(&client, sqs, &stop).await?;
     let mut amqp = AmqpLoad::start(&cluster, &client, plan.security, &stop).await?;
     let mut copiers = Copiers::start(&client, clients.libraries(plan.security)?, &stop).await?;
@@ -275,6 +279,7 @@ pub async fn run(plan: Plan) -> Result<Report> {
                 churn.failed().boxed_local(),
                 ordered.failed().boxed_local(),
                 redrives.failed().boxed_local(),
+                sns.failed().boxed_local(),
                 amqp.failed().boxed_local(),
                 copiers.failed().boxed_local(),
                 registrar.failed().boxed_local(),
@@ -304,6 +309,7 @@ pub async fn run(plan: Plan) -> Result<Report> {
         workers,
         ordered,
         redrives,
+        sns,
         amqp,
         copiers,
         registrar,

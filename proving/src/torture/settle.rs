@@ -60,6 +60,7 @@ pub struct ActiveRun {
     pub workers: Workers,
     pub ordered: OrderedQueues,
     pub redrives: super::redrives::Redrives,
+    pub sns: super::sns::SnsLoad,
     pub amqp: super::amqp::AmqpLoad,
     pub copiers: Copiers,
     pub registrar: super::registrar::Registrar,
@@ -124,6 +125,7 @@ impl ActiveRun {
         let queue = self.workers.settle().await?;
         let ordered = self.ordered.settle().await?;
         let redrives = self.redrives.settle().await?;
+        let sns = self.sns.settle().await?;
         let amqp = self.amqp.settle().await?;
         let copies = self.copiers.settle().await?;
         let schemas = self.registrar.settle().await?;
@@ -148,6 +150,7 @@ impl ActiveRun {
             queue,
             ordered,
             redrives,
+            sns,
             amqp,
             copies,
             schemas,
