@@ -23,6 +23,7 @@ mod schemas;
 mod security;
 mod shapes;
 mod sick;
+mod sns;
 mod space;
 mod states;
 mod steady;
@@ -142,6 +143,8 @@ enum Measurement {
     Queue(queue::compare::Options),
     /// Tidelog's AMQP compared with RabbitMQ's quorum queues, under PerfTest
     Amqp(amqp::Options),
+    /// The latency of SNS's Publish compared with SendMessage, and the cost of 200 filters
+    Sns(sns::Options),
     /// The brokers' memory and the workers' speed with a large backlog and with a small one
     Backlog(queue::backlog::Options),
     /// A producer's speed while 1,000 queues pick its records by subject, and without queues
@@ -291,6 +294,7 @@ async fn run() -> Result<()> {
         Measurement::LibrdkafkaLatency { rounds } => suites::librdkafka::measure_latency(rounds).await,
         Measurement::Queue(options) => queue::compare::measure(&options).await,
         Measurement::Amqp(options) => amqp::measure(&options).await,
+        Measurement::Sns(options) => sns::measure(&options).await,
         Measurement::Overtake(options) => queue::overtake::measure(&options).await,
         Measurement::Routing(options) => queue::routing::measure(&options).await,
         Measurement::Backlog(options) => queue::backlog::measure(&options).await,
