@@ -3,8 +3,11 @@
 use std::process::Command;
 use std::time::Duration;
 
+use serde_json::json;
 use tidelog_tests::program::stderr;
 use tidelog_tests::secure;
+use tidelog_tests::sqs::LISTEN;
+use tidelog_tests::sqs::client::{SqsClient, topic_arn, url};
 use tidelog_tests::steps::backup::{dir, start_recovered, take_both};
 use tidelog_tests::steps::schemas::register;
 
@@ -15,7 +18,7 @@ async fn empty_brokers_restore_a_secure_cluster_by_one_flag() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let keyless = Store::directory(&folder.path().join("bucket"));
     let store = keyless.clone().encrypted(folder.path())?;
-    let mut old = store.prepare(3, &[])?;
+    let mut old = store.prepare(3, &LISTEN)?;
     secure::configure(&mut old)?;
     let client = start(&mut old).await?;
     create_evicting(&client, ORDERS).await?;
@@ -31,15 +34,27 @@ async fn empty_brokers_restore_a_secure_cluster_by_one_flag() -> Result<()> {
     run(&old, "exchange bind sales orders --key paid.*")?;
     register(&secure::admin(&old), "sales-value", "order.avsc")?;
     let schemas = run(&old, "schema list")?;
+    secure::create_user(&old, "sns", &[("all", "topic:sns-*"), ("all", "group:sns-*")])?;
+    let key = client
+        .admin()
+        .create_access_key("sns", Duration::from_hours(1), "")
+        .await?;
+    let sns_of = |cluster: &Cluster| {
+        let mut sns = SqsClient::of(cluster)?;
+        sns.log_in(&key.listing.id, key.secret.expose());
+        anyhow::Ok(sns)
+    };
+    let subscription = create_sns_topic(&sns_of(&old)?).await?;
     let lost = wait_point(&old)?;
     drop(old);
 
-    let mut new = store.prepare(3, &["--recover", &lost])?;
+    let mut new = store.prepare(3, &["--recover", &lost, LISTEN[0], LISTEN[1]])?;
     secure::configure(&mut new)?;
     refused(&keyless.try_recover(&new, &[])?, 1, &["key"])?;
     let client = start_recovered(&mut new).await?;
     assert_eq!(run(&new, "schema list")?, schemas);
     assert!(run(&new, "exchange route sales paid.eu")?.contains(ORDERS));
+    check_sns_topic(&sns_of(&new)?, &subscription).await?;
     let shop = Client::builder(new.bootstrap())
         .password("shop", password)
         .connect()
@@ -55,6 +70,51 @@ async fn empty_brokers_restore_a_secure_cluster_by_one_flag() -> Result<()> {
     let client = start_recovered(&mut new).await?;
     assert_eq!(wait_point(&new)?, restored);
     read_back(&client, ORDERS, 0..25).await
+}
+
+/// Returns the ARN of the topic's subscription.
+async fn create_sns_topic(sns: &SqsClient) -> Result<String> {
+    let topic = [
+        ("Name", "sns-sales"),
+        ("Attributes.entry.1.key", "DisplayName"),
+        ("Attributes.entry.1.value", "All sales"),
+        ("Tags.member.1.Key", "team"),
+        ("Tags.member.1.Value", "checkout"),
+    ];
+    sns.sns("CreateTopic", &topic).await?;
+    sns.call("CreateQueue", &json!({"QueueName": "sns-paid"})).await?;
+    let attributes = [
+        ("FilterPolicy", r#"{"state":["paid"]}"#),
+        ("FilterPolicyScope", "MessageBody"),
+        ("RawMessageDelivery", "true"),
+    ];
+    sns.subscribe("sns-sales", "sns-paid", &attributes).await
+}
+
+async fn check_sns_topic(sns: &SqsClient, subscription: &str) -> Result<()> {
+    let topic = topic_arn("sns-sales");
+    for (action, parameter, kept) in [
+        ("GetTopicAttributes", ("TopicArn", &*topic), "All sales"),
+        ("ListTagsForResource", ("ResourceArn", &topic), "checkout"),
+        (
+            "GetSubscriptionAttributes",
+            ("SubscriptionArn", subscription),
+            "MessageBody",
+        ),
+    ] {
+        let response = sns.sns(action, &[parameter]).await?;
+        assert!(response.contains(kept), "{response}");
+    }
+    let bodies = [r#"{"state":"open"}"#, r#"{"state":"paid"}"#];
+    for body in bodies {
+        sns.sns("Publish", &[("TopicArn", &topic), ("Message", body)])
+            .await?;
+    }
+    let poll = json!({"QueueUrl": url("sns-paid"), "MaxNumberOfMessages": 10, "WaitTimeSeconds": 20});
+    let response = sns.call("ReceiveMessage", &poll).await?;
+    let messages = response["Messages"].as_array().into_iter().flatten();
+    assert_eq!(messages.map(|one| &one["Body"]).collect::<Vec<_>>(), [bodies[1]]);
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
