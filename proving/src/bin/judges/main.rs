@@ -27,6 +27,8 @@ mod rabbitmq_move;
 mod security;
 mod serializers;
 mod sign_on;
+mod sns_clients;
+mod sns_filters;
 mod sqs_clients;
 
 use std::path::Path;
@@ -102,7 +104,11 @@ enum Judge {
     Serializers,
     /// boto3, awscli, Celery, sqs-consumer, Go's SDK and Spring Cloud AWS, while brokers are killed
     SqsClients,
-    /// The SQS tests of moto, a mock of AWS
+    /// An order service on SNS, by boto3, kombu, JavaScript, Go, Spring Cloud AWS and Terraform
+    SnsClients,
+    /// Generated filter policies of SNS, whose verdicts are compared with those of AWS's matcher
+    SnsFilters,
+    /// The SQS and SNS tests of moto, a mock of AWS
     Moto,
     /// RabbitMQ's Java client
     AmqpJava,
@@ -196,6 +202,8 @@ impl Judge {
             Self::SignOn => sign_on::judge(folder).await,
             Self::Serializers => serializers::judge(folder, only).await,
             Self::SqsClients => sqs_clients::judge(folder, only).await,
+            Self::SnsClients => sns_clients::judge(folder, only).await,
+            Self::SnsFilters => sns_filters::judge().await,
             Self::Moto => moto::judge(folder, only).await,
         }
     }

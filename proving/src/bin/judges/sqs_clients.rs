@@ -4,8 +4,8 @@
 //! know only the address of a load balancer. Each line of their input has a queue and ten orders to
 //! send, and they print a line for each order that they work on. Any other output is an error.
 
-mod programs;
-mod run;
+pub(crate) mod programs;
+pub(crate) mod run;
 mod tally;
 
 use std::path::Path;
@@ -53,15 +53,28 @@ const MANY_GROUPS: Plan = Plan {
 const TIMEOUT: Duration = Duration::from_mins(3);
 
 pub(crate) async fn judge(folder: &Path, only: &[String]) -> Result<()> {
-    let mut parts = PARTS.to_vec();
+    judge_parts("sqs-clients", &PARTS, only, async |part| {
+        judge_part(folder, part).await
+    })
+    .await
+}
+
+/// Runs the chosen parts of a judge, also after a failure, and prints the summary of each.
+pub(crate) async fn judge_parts(
+    judge: &str,
+    parts: &[&str],
+    only: &[String],
+    run: impl AsyncFn(&str) -> Result<String>,
+) -> Result<()> {
+    let mut parts = parts.to_vec();
     parts.retain(|part| only.is_empty() || only.iter().any(|only| part.starts_with(only.as_str())));
     ensure!(!parts.is_empty(), "no part of the judge has such a name");
     let mut failed = Vec::new();
     for part in parts {
-        match judge_part(folder, part).await {
-            Ok(summary) => println!("sqs-clients {part}: {summary}"),
+        match run(part).await {
+            Ok(summary) => println!("{judge} {part}: {summary}"),
             Err(error) => {
-                eprintln!("sqs-clients {part} failed: {error:#}");
+                eprintln!("{judge} {part} failed: {error:#}");
                 failed.push(part);
             }
         }
@@ -105,12 +118,17 @@ async fn judge_part(folder: &Path, part: &str) -> Result<String> {
     result.with_context(|| format!("the brokers' logs are in {}", cluster.keep().display()))
 }
 
-fn with_tls(address: &str) -> String {
+pub(crate) fn with_tls(address: &str) -> String {
     address.replace("127.0.0.1", "https://localhost")
 }
 
 /// Creates a user, and gives a program its access key and the cluster's certificate.
-fn log_in(program: &mut Command, cluster: &Cluster, user: &str, rules: &[(&str, &str)]) -> Result<()> {
+pub(crate) fn log_in(
+    program: &mut Command,
+    cluster: &Cluster,
+    user: &str,
+    rules: &[(&str, &str)],
+) -> Result<()> {
     secure::create_user(cluster, user, rules)?;
     let key = secure::admin(cluster).ok(&["access-key", "create", user])?;
     program

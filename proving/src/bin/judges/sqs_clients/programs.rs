@@ -1,6 +1,6 @@
 //! Installs the clients, and builds our programs for them.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail};
 use tidelog_tests::kafka::java::{ClassPath, QUICK};
@@ -34,29 +34,39 @@ pub(super) async fn build(folder: &Path, part: &str) -> Result<Command> {
             let path = format!("/usr/bin:{}", std::env::var("PATH")?);
             command.arg(ours.join("with_awscli.sh")).env("PATH", path);
         }
-        "sqs-consumer" => {
-            let installed = node::install("clients/sqs/orders/node", folder.join("sqs-node")).await?;
-            command = Command::new("node");
-            // The SDK warns of the end of its support for Node.js 20.
-            command.arg("--no-warnings").arg(installed.join("orders.js"));
-        }
-        "go" => {
-            let copy = folder.join("sqs-go");
-            std::fs::create_dir_all(&copy)?;
-            for file in ["go.mod", "orders.go"] {
-                std::fs::copy(ours.join("go").join(file), copy.join(file))?;
-            }
-            sources::shell(&copy, "go build -mod=mod -o orders").await?;
-            command = Command::new(copy.join("orders"));
-        }
-        "spring" => {
-            let jars = ClassPath::of_project(&ours.join("spring/pom.xml"), &scratch.join("jars-spring"))?;
-            let classes = jars.with_compiled(&ours.join("spring"), &scratch.join("sqs-spring"))?;
-            command = Command::from(classes.java(QUICK));
-            command.arg("shop.Orders");
-        }
+        "sqs-consumer" => command = with_node("clients/sqs/orders/node", folder.join("sqs-node")).await?,
+        "go" => command = with_go(&ours.join("go"), &folder.join("sqs-go")).await?,
+        "spring" => command = with_spring(&ours.join("spring"), "sqs-spring", QUICK)?,
         _ => bail!("part {part} has no program"),
     }
     sqs::isolate(command.as_std_mut());
+    Ok(command)
+}
+
+/// Installs a folder of `tests` in `copy`, and returns the command of its `orders.js`.
+pub(crate) async fn with_node(source: &str, copy: PathBuf) -> Result<Command> {
+    let installed = node::install(source, copy).await?;
+    let mut command = Command::new("node");
+    // The SDK warns of the end of its support for Node.js 20.
+    command.arg("--no-warnings").arg(installed.join("orders.js"));
+    Ok(command)
+}
+
+/// Builds a module's `orders.go` in `copy`, and returns its command.
+pub(crate) async fn with_go(source: &Path, copy: &Path) -> Result<Command> {
+    std::fs::create_dir_all(copy)?;
+    for file in ["go.mod", "orders.go"] {
+        std::fs::copy(source.join(file), copy.join(file))?;
+    }
+    sources::shell(copy, "go build -mod=mod -o orders").await?;
+    Ok(Command::new(copy.join("orders")))
+}
+
+/// Compiles a folder's `Orders.java` into the scratch folder `name`, and returns its command.
+pub(crate) fn with_spring(source: &Path, name: &str, options: &[&str]) -> Result<Command> {
+    let scratch = python::scratch()?;
+    let jars = ClassPath::of_project(&source.join("pom.xml"), &scratch.join(format!("jars-{name}")))?;
+    let mut command = Command::from(jars.with_compiled(source, &scratch.join(name))?.java(options));
+    command.arg("shop.Orders");
     Ok(command)
 }

@@ -86,11 +86,21 @@ pub(super) async fn run(
 }
 
 /// Waits until the program writes to its standard error, or ends.
-async fn first_error(mut errors: ChildStderr) -> Result<String> {
+pub(crate) async fn first_error(mut errors: ChildStderr) -> Result<String> {
     let mut text = Vec::new();
     errors.read_buf(&mut text).await?;
     let _ = timeout(ERROR_WAIT, errors.read_to_end(&mut text)).await;
     Ok(String::from_utf8_lossy(&text).into_owned())
+}
+
+/// Returns the number of messages that a queue has ever stored. Fails if some are unfinished.
+pub(crate) async fn stored_if_empty(admin: &Admin, queue: &str) -> Result<u64> {
+    let summary = admin.describe_queue(queue).await?.summary;
+    let counts = summary.counts.as_ref();
+    let left = counts.map(|it| it.available + it.acquired + it.delayed + it.dead);
+    ensure!(left == Some(0), "{summary:?}");
+    let topic = admin.describe_topic(queue).await?;
+    topic.partitions[0].high_watermark.context("no leader")
 }
 
 impl Run<'_> {
@@ -190,12 +200,7 @@ impl Run<'_> {
         self.await_done(|queue| sent[queue]).await?;
         for (queue, sent) in sent {
             let stored = wait::until("an empty queue", TIMEOUT, async || {
-                let summary = self.admin.describe_queue(queue).await?.summary;
-                let counts = summary.counts.as_ref();
-                let left = counts.map(|it| it.available + it.acquired + it.delayed + it.dead);
-                ensure!(left == Some(0), "{summary:?}");
-                let topic = self.admin.describe_topic(queue).await?;
-                topic.partitions[0].high_watermark.context("no leader")
+                stored_if_empty(self.admin, queue).await
             })
             .await?;
             // A standard queue may store a repeated send twice, as at AWS.
