@@ -1,6 +1,6 @@
 """Points moto's tests at the broker in AWS_ENDPOINT_URL. Replaces moto's own conftest.py.
 
-JUDGE_TESTS names the tests to run, and JUDGE_MODE is their mode in moto.txt.
+JUDGE_TESTS names the tests to run, and JUDGE_MODE is their mode in moto.txt or moto-sns.txt.
 """
 
 import os
@@ -44,7 +44,8 @@ def accept_any_text(parsed: dict[str, Any], **_: object) -> None:
 sys.addaudithook(refuse_other_hosts)
 moto.core.DEFAULT_ACCOUNT_ID = ACCOUNT
 if os.environ["JUDGE_MODE"] == "any-text":
-    handlers.BUILTIN_HANDLERS.append(("after-call.sqs", accept_any_text))
+    handlers.BUILTIN_HANDLERS.append(("after-call", accept_any_text))
+SNS = boto3.session.Session().client("sns")
 SQS = boto3.session.Session().client("sqs")
 
 
@@ -59,8 +60,10 @@ def account_id() -> str:
 
 
 @pytest.fixture(autouse=True)
-def without_queues() -> Iterator[None]:
+def without_topics_and_queues() -> Iterator[None]:
     """Does the work of moto's reset."""
     yield
+    for topic in SNS.get_paginator("list_topics").paginate().search("Topics"):
+        SNS.delete_topic(TopicArn=topic["TopicArn"])
     for url in SQS.list_queues().get("QueueUrls", []):
         SQS.delete_queue(QueueUrl=url)
