@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidelog_filter::{Attribute, Matcher, OutOfSteps};
+use tidelog_filter::{Attribute, Matcher};
 use tidelog_types::setting::queue::MAX_TIME_TO_LIVE;
 use tidelog_types::{ErrorCode, PartitionIndex, QueueId, Refusal, UserName};
 
@@ -242,21 +242,34 @@ pub fn route(
     Walk::new(image, envelope, origin, rights).run(&first, vhost)
 }
 
-/// Returns the subscriptions of an SNS topic that take a message. The caller checks the right to
-/// publish.
+/// The subscriptions of an SNS topic that take a message.
+#[derive(Default)]
+pub struct Takers {
+    pub all: Vec<Arc<Subscription>>,
+    /// Those of them whose filters ran out of steps. Leaving the message out could lose it.
+    pub unfiltered: Vec<QueueId>,
+}
+
+/// Applies the filters of an SNS topic. The caller checks the right to publish.
 pub fn subscribers(
     image: &ClusterImage,
     topic: &ExchangeName,
     message: &mut Matcher<'_>,
     rights: Rights<'_>,
-) -> Result<Vec<Arc<Subscription>>, OutOfSteps> {
-    let mut takers = Vec::new();
-    for subscription in image.routing.subscriptions(topic) {
-        if subscription.takes(message)? && !is_stopped(image, &subscription.binding, rights) {
-            takers.push(Arc::clone(subscription));
+) -> Takers {
+    let (mut takers, all) = (Takers::default(), || image.routing.subscriptions(topic));
+    let mut filters = all().filter(|one| one.has_filter()).count();
+    for subscription in all() {
+        let verdict = subscription.takes(message, filters);
+        filters -= usize::from(subscription.has_filter());
+        if verdict != Ok(false) && !is_stopped(image, &subscription.binding, rights) {
+            takers.all.push(Arc::clone(subscription));
+            takers
+                .unfiltered
+                .extend(verdict.is_err().then_some(subscription.queue));
         }
     }
-    Ok(takers)
+    takers
 }
 
 /// Returns the queues that a message would reach. At an SNS topic, its first key stands for its
@@ -291,7 +304,7 @@ pub fn preview(
         });
     let body = envelope.keys.first().copied().unwrap_or_default();
     let mut message = Matcher::new(body, attributes.collect(), sns::MAX_FILTER_STEPS);
-    let all = subscribers(image, &name, &mut message, rights).map_err(|_| sns::too_costly(&name))?;
+    let all = subscribers(image, &name, &mut message, rights).all;
     Ok(all.iter().map(|one| Destination::Queue(one.queue)).collect())
 }
 

@@ -70,6 +70,11 @@ impl<'a> Matcher<'a> {
     /// A body that is not a JSON object matches no policy, and neither does an empty set of
     /// attributes.
     pub fn matches(&mut self, policy: &Policy) -> Result<bool, OutOfSteps> {
+        self.matches_first_of(policy, 1)
+    }
+
+    /// Gives a policy only its part of the steps, which it shares with `count - 1` later ones.
+    pub fn matches_first_of(&mut self, policy: &Policy, count: usize) -> Result<bool, OutOfSteps> {
         let scope = policy.scope as usize;
         if self.trees[scope].is_none() {
             self.trees[scope] = Some(self.parse(policy.scope)?);
@@ -77,14 +82,14 @@ impl<'a> Matcher<'a> {
         let Some(Json::Object(members)) = &self.trees[scope] else {
             return Ok(false);
         };
-        for keys in &policy.alternatives {
-            for goal in Goal::all_of(keys) {
-                if self.steps.object(Fields { members, skip: 0 }, goal)? {
-                    return Ok(true);
-                }
-            }
-        }
-        Ok(false)
+        let mut own = Steps(self.steps.0 / count.max(1));
+        self.steps.0 -= own.0;
+        let goals = policy.alternatives.iter().flat_map(|keys| Goal::all_of(keys));
+        let mut results = goals.map(|goal| own.object(Fields { members, skip: 0 }, goal));
+        let result = results.find(|result| *result != Ok(false));
+        drop(results);
+        self.steps.0 += own.0;
+        result.unwrap_or(Ok(false))
     }
 
     fn parse(&mut self, scope: Scope) -> Result<Json<'a>, OutOfSteps> {

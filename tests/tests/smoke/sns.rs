@@ -24,6 +24,7 @@ async fn topic_copies_each_message_to_its_queues() -> Result<()> {
     .await?;
     // These block while they run commands.
     refused_copy_is_redriven_or_counted(sqs, tidelog).await?;
+    full_queue_gives_no_other_a_duplicate(sqs, tidelog).await?;
     operator_sees_topics_and_policies(sqs, tidelog).await
 }
 
@@ -175,6 +176,45 @@ async fn refused_copy_is_redriven_or_counted(sqs: &SqsClient, tidelog: &Program)
         Ok(())
     })
     .await
+}
+
+async fn full_queue_gives_no_other_a_duplicate(sqs: &SqsClient, tidelog: &Program) -> Result<()> {
+    create(sqs, "packed", &["roomy", "narrow", "overflow"]).await?;
+    sqs.subscribe("packed", "roomy", &[RAW]).await?;
+    sqs.subscribe("packed", "narrow", &[RAW]).await?;
+    let limit = [
+        "--config",
+        "share.max.length=0",
+        "--config",
+        "share.overflow=reject-publish",
+    ];
+    tidelog.ok(&[&["queue", "alter", "narrow"], &limit[..]].concat())?;
+    let error = publish(sqs, "packed", "first", &[])
+        .await
+        .unwrap_err()
+        .to_string();
+    ensure!(
+        error.contains("Throttling") && error.contains("narrow"),
+        "{error}"
+    );
+    tidelog.ok(&["exchange", "unbind", "packed", "narrow"])?;
+    let redrive = json!({"deadLetterTargetArn": arn("overflow")}).to_string();
+    sqs.subscribe("packed", "narrow", &[RAW, ("RedrivePolicy", &redrive)])
+        .await?;
+    publish(sqs, "packed", "second", &[]).await?;
+    for queue in ["roomy", "overflow"] {
+        assert_eq!(bodies(sqs, queue).await?, ["second"], "{queue}");
+    }
+    let shows_redrive = || {
+        tidelog
+            .ok(&["exchange", "describe", "packed"])
+            .map(|text| text.contains("overflow"))
+    };
+    ensure!(shows_redrive()?);
+    sqs.call("DeleteQueue", &json!({"QueueUrl": url("overflow")}))
+        .await?;
+    ensure!(!shows_redrive()?);
+    Ok(())
 }
 
 async fn operator_sees_topics_and_policies(sqs: &SqsClient, tidelog: &Program) -> Result<()> {

@@ -7,8 +7,8 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use tidelog_broker::service::Metrics;
 use tidelog_broker::service::exchanges::sns::{Outlet, Subscribers};
-use tidelog_cluster::routing::sns::{MAX_FILTER_STEPS, too_costly};
-use tidelog_filter::{Attribute, Matcher, OutOfSteps};
+use tidelog_cluster::routing::sns::MAX_FILTER_STEPS;
+use tidelog_filter::{Attribute, Matcher};
 use tidelog_sqs::request::NewMessage;
 use tidelog_sqs::sns::attributes::{
     CONTENT_BASED_DEDUPLICATION, DEFAULT_MESSAGE_BYTES, MAXIMUM_MESSAGE_SIZE,
@@ -33,6 +33,7 @@ pub(super) struct Publishes {
     filtered: Counter,
     redriven: Counter,
     dropped: Counter,
+    unfiltered: Counter,
 }
 
 /// A message that is checked and routed.
@@ -48,7 +49,11 @@ impl Publishes {
         let help = "Outcomes of SNS's confirmed messages at each subscription: stored, filtered, redriven or dropped";
         metrics.register("sns_copies", help, copies.clone());
         let counter = |outcome| copies.get_or_create_owned(&[("outcome", outcome)]);
+        let unfiltered = Counter::default();
+        let help = "Copies of SNS's messages that passed because their filter policy took too many steps";
+        metrics.register("sns_unfiltered_copies", help, unfiltered.clone());
         Self {
+            unfiltered,
             sequence: AtomicU64::new(0),
             stored: counter("stored"),
             filtered: counter("filtered"),
@@ -89,7 +94,7 @@ impl Publishes {
         let (count, mut messages) = (publications.len(), Vec::new());
         for mut publication in publications {
             complete_ids(&outlet, name, &mut publication)?;
-            let (publication, subscribers) = route(call, &outlet, publication, QUICK_STEPS / count).await?;
+            let (publication, subscribers) = route(call, &outlet, publication, QUICK_STEPS / count).await;
             messages.push(self.prepare(call, name, publication, subscribers)?);
         }
         let mut results = Vec::new();
@@ -160,6 +165,7 @@ impl Publishes {
         self.filtered.inc_by(message.subscribers.left_out() as u64);
         self.redriven.inc_by(counts.redriven as u64);
         self.dropped.inc_by(counts.dropped as u64);
+        self.unfiltered.inc_by(message.subscribers.unfiltered() as u64);
         Ok(message.receipt.clone())
     }
 }
@@ -213,21 +219,20 @@ async fn route(
     outlet: &Outlet,
     publication: Publication,
     quick_steps: usize,
-) -> Result<(Publication, Subscribers), Error> {
-    if let Ok(subscribers) = subscribers(outlet, &publication.message, quick_steps) {
-        return Ok((publication, subscribers));
+) -> (Publication, Subscribers) {
+    let first = subscribers(outlet, &publication.message, quick_steps);
+    if first.unfiltered() == 0 {
+        return (publication, first);
     }
     let outlet = outlet.clone();
     let work = async move {
-        match subscribers(&outlet, &publication.message, MAX_FILTER_STEPS) {
-            Ok(subscribers) => Ok((publication, subscribers)),
-            Err(OutOfSteps) => Err(refused(too_costly(&outlet.topic.name))),
-        }
+        let all = subscribers(&outlet, &publication.message, MAX_FILTER_STEPS);
+        (publication, all)
     };
     call.services.resources.cpu.run(&call.caller.party(), work).await
 }
 
-fn subscribers(outlet: &Outlet, message: &NewMessage, max_steps: usize) -> Result<Subscribers, OutOfSteps> {
+fn subscribers(outlet: &Outlet, message: &NewMessage, max_steps: usize) -> Subscribers {
     let attributes = message.attributes.iter().map(|(name, one)| Attribute {
         name,
         data_type: &one.data_type,

@@ -178,7 +178,12 @@ fn apply(draft: &mut Draft, request: &EditRequest) {
         Edit::Bind(binding) => draft.extend(vec![Change::RoutingSet(Entry::Binding(binding), stamp)]),
         Edit::Unbind(binding) => draft.unbind(vec![binding]),
         Edit::Subscribe(binding, _) => {
-            if let Some(old) = replaced(&draft.image, &binding).filter(|old| old.binding != binding) {
+            if let Some(old) = draft
+                .image
+                .routing
+                .subscription_of(&binding)
+                .filter(|old| old.binding != binding)
+            {
                 draft.remove(Key::Binding(Arc::clone(&old.binding)));
             }
             draft.extend(vec![Change::RoutingSet(Entry::Binding(binding), stamp)]);
@@ -203,14 +208,6 @@ fn apply(draft: &mut Draft, request: &EditRequest) {
         Edit::Claim(id, name) => draft.set(Entry::Claim(id, name), user),
         Edit::Release(id) => draft.release(id),
         Edit::Touch(queue) => draft.touch(queue),
-    }
-}
-
-/// Returns the subscription that has the topic and the queue of a binding.
-fn replaced(image: &ClusterImage, binding: &Binding) -> Option<Arc<Subscription>> {
-    match binding.destination {
-        Destination::Queue(queue) => image.routing.subscription(&binding.source, queue).cloned(),
-        _ => None,
     }
 }
 
@@ -290,7 +287,7 @@ impl Check<'_> {
         self.sns_topic(topic)?;
         let new = Subscription::of(binding).ok_or_else(|| sns::only_through_sns(topic))?;
         self.queue(new.queue)?;
-        let old = replaced(self.image, binding);
+        let old = routing.subscription_of(binding).cloned();
         let stamp = old
             .as_ref()
             .and_then(|old| routing.stamp(&Key::Binding(Arc::clone(&old.binding))));

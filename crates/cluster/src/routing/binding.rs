@@ -16,6 +16,10 @@ const MAX_ARGUMENTS_BYTES: usize = 4096;
 const MAX_DEPTH: usize = 8;
 /// A binding counts once more for each such part of its key and arguments, in bytes.
 const UNIT_BYTES: usize = 256;
+/// The argument with the filter policy of an SNS subscription.
+pub(super) const FILTER: &str = "FilterPolicy";
+/// The same part for that argument. A parsed filter can take twenty times the memory of its text.
+const FILTER_UNIT_BYTES: usize = 16;
 
 /// Queues are named by id, so a new queue of the same name inherits no binding.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -49,7 +53,8 @@ impl Binding {
 
     /// Returns how often the binding counts against the limit of bindings.
     pub(crate) fn weight(&self) -> usize {
-        1 + self.size_bytes() / UNIT_BYTES
+        let filter = self.arguments.get(FILTER).and_then(Value::as_str);
+        1 + self.size_bytes() / UNIT_BYTES + filter.map_or(0, str::len) / FILTER_UNIT_BYTES
     }
 
     /// Refuses a binding that an exchange of this kind cannot have.

@@ -202,6 +202,14 @@ impl RoutingImage {
         table.into_iter().flat_map(|table| table.subscriptions.values())
     }
 
+    /// Returns the subscription that has the topic and the queue of a binding.
+    pub fn subscription_of(&self, binding: &Binding) -> Option<&Arc<Subscription>> {
+        match binding.destination {
+            Destination::Queue(queue) => self.subscription(&binding.source, queue),
+            _ => None,
+        }
+    }
+
     pub fn subscription(&self, topic: &ExchangeName, queue: QueueId) -> Option<&Arc<Subscription>> {
         let destination = Destination::Queue(queue);
         let binding = self.later_bindings_to(&destination, topic.clone(), "").next()?;

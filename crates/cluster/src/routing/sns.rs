@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use tidelog_filter::{Matcher, OutOfSteps, Policy, Scope};
 use tidelog_types::{ErrorCode, GroupId, QueueId, Refusal};
 
-use super::binding::{Binding, Destination};
+use super::binding::{Binding, Destination, FILTER};
 use super::names::ExchangeName;
 use super::value::{Arguments, Value};
 
@@ -21,7 +21,6 @@ pub const TOPIC_POLICY: &str = "Policy";
 
 const PROTOCOL: &str = "Protocol";
 const RAW: &str = "RawMessageDelivery";
-const FILTER: &str = "FilterPolicy";
 const SCOPE: &str = "FilterPolicyScope";
 const REDRIVE_NAME: &str = "RedrivePolicy";
 const REDRIVE_ID: &str = "RedriveQueueId";
@@ -69,7 +68,8 @@ impl Terms {
 pub struct Subscription {
     pub binding: Arc<Binding>,
     pub queue: QueueId,
-    filter: OnceLock<Option<Policy>>,
+    /// `None` without a filter.
+    filter: Option<OnceLock<Option<Policy>>>,
 }
 
 impl PartialEq for Subscription {
@@ -89,7 +89,7 @@ impl Subscription {
         binding.arguments.contains_key(PROTOCOL).then(|| Self {
             binding: Arc::clone(binding),
             queue,
-            filter: OnceLock::new(),
+            filter: binding.arguments.contains_key(FILTER).then(OnceLock::new),
         })
     }
 
@@ -105,8 +105,8 @@ impl Subscription {
         self.binding.arguments.contains_key(RAW)
     }
 
-    pub fn has_filter(&self) -> bool {
-        self.binding.arguments.contains_key(FILTER)
+    pub const fn has_filter(&self) -> bool {
+        self.filter.is_some()
     }
 
     pub fn redrive_queue(&self) -> Option<QueueId> {
@@ -123,15 +123,29 @@ impl Subscription {
         }
     }
 
-    /// True if the message passes the filter. A filter that this version cannot parse takes all.
-    pub(crate) fn takes(&self, message: &mut Matcher<'_>) -> Result<bool, OutOfSteps> {
+    /// Returns its arguments for people, without a redrive queue that is deleted.
+    pub fn shown_arguments(&self, is_live: impl Fn(QueueId) -> bool) -> Arguments {
+        let mut all = self.binding.arguments.clone();
+        all.remove(REDRIVE_ID);
+        if !self.redrive_queue().is_some_and(is_live) {
+            all.remove(REDRIVE_NAME);
+        }
+        all
+    }
+
+    /// True if the message passes the filter, which is the first of `count` that are left. A filter
+    /// that this version cannot parse takes all.
+    pub(crate) fn takes(&self, message: &mut Matcher<'_>, count: usize) -> Result<bool, OutOfSteps> {
+        let Some(parsed) = &self.filter else {
+            return Ok(true);
+        };
         let text = || self.text(FILTER).unwrap_or_default();
-        if self.filter.get().is_none() {
+        if parsed.get().is_none() {
             message.charge_parsing(text().len())?;
         }
         let parse = || Policy::parse(text(), self.scope()).ok().flatten();
-        let filter = self.filter.get_or_init(parse).as_ref();
-        filter.map_or(Ok(true), |filter| message.matches(filter))
+        let filter = parsed.get_or_init(parse).as_ref();
+        filter.map_or(Ok(true), |filter| message.matches_first_of(filter, count))
     }
 }
 
@@ -161,14 +175,6 @@ pub fn no_topic(name: &str) -> Refusal {
 pub fn just_changed() -> Refusal {
     let text = "another request has just changed the subscription";
     Refusal::new(ErrorCode::DuplicateResource, text).with_advice("retry")
-}
-
-pub fn too_costly(topic: &ExchangeName) -> Refusal {
-    let text = format!(
-        "the filter policies of topic \"{topic}\" take more than {MAX_FILTER_STEPS} steps for this message"
-    );
-    Refusal::new(ErrorCode::PolicyViolation, text)
-        .with_advice("shorten the arrays and texts that they read, or filter by attributes")
 }
 
 /// Returns the type and the value of the attribute that a header stands for.

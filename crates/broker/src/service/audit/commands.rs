@@ -147,8 +147,9 @@ pub(in crate::service) fn of_routing(image: &ClusterImage, edit: &Edit) -> Optio
             Destination::Memory(_) => return None,
         };
         Some(format!(
-            "{destination}, key {:?}, arguments {:?}",
-            binding.key, binding.arguments
+            "{destination}, key {:?}, arguments {}",
+            binding.key,
+            Value::Table(binding.arguments.clone())
         ))
     };
     Some(match edit {

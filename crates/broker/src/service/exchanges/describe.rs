@@ -373,13 +373,17 @@ fn binding(caller: &Caller, image: &ClusterImage, binding: &Arc<Binding>) -> Opt
             .then(|| caller.without_checks())?;
         recipient(&owner, image, &binding.destination)
     })?;
+    let subscription = image.routing.subscription_of(binding);
     caller
         .may_describe_exchange(&binding.source)
         .then(|| BindingDescription {
             source: binding.source.clone(),
             destination,
             key: Arc::clone(&binding.key),
-            arguments: binding.arguments.clone(),
+            arguments: subscription.map_or_else(
+                || binding.arguments.clone(),
+                |own| own.shown_arguments(|id| image.live_queue(id).is_some()),
+            ),
             creator: creator(image, &Key::Binding(Arc::clone(binding))),
             is_stopped: stopped_for(image, binding).is_some_and(|user| caller.applies_rules_to(user)),
         })

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use tidelog_cluster::ClusterImage;
 use tidelog_cluster::queue::QueueTopic;
-use tidelog_cluster::route::{self, StoredTarget, find_queue};
+use tidelog_cluster::route::{self, StoredTarget, Takers, find_queue};
 use tidelog_cluster::routing::sns::{Subscription, Terms, just_changed, no_topic};
 use tidelog_cluster::routing::{
     Arguments, Destination, Edit, EditRequest, Exchange, ExchangeKind, ExchangeName, Key, Vhost,
 };
-use tidelog_filter::{Matcher, OutOfSteps};
+use tidelog_filter::Matcher;
 use tidelog_types::{ErrorCode, GroupId, QueueId, Refusal};
 
 use super::commit::RightsCheck;
@@ -48,7 +48,7 @@ impl SnsTopic {
             .filter(|_| self.shows(caller, queue))
     }
 
-    fn shows(&self, caller: &Caller, queue: QueueId) -> bool {
+    pub(in crate::service) fn shows(&self, caller: &Caller, queue: QueueId) -> bool {
         self.image.queues.get(&queue).is_some_and(|queue| {
             let is_own = |topic: &QueueTopic| {
                 self.image
@@ -115,27 +115,32 @@ pub struct Outlet {
 /// The subscriptions that take one message.
 pub struct Subscribers {
     pub(in crate::service) topic: SnsTopic,
-    pub(in crate::service) all: Vec<Arc<Subscription>>,
+    pub(in crate::service) takers: Takers,
 }
 
 impl Outlet {
-    pub fn subscribers(&self, message: &mut Matcher<'_>) -> Result<Subscribers, OutOfSteps> {
+    pub fn subscribers(&self, message: &mut Matcher<'_>) -> Subscribers {
         let (topic, caller) = (self.topic.clone(), &self.caller);
-        let all = route::subscribers(&topic.image, &topic.name, message, &|need| {
+        let takers = route::subscribers(&topic.image, &topic.name, message, &|need| {
             caller.authorize_publish(need)
-        })?;
-        Ok(Subscribers { topic, all })
+        });
+        Subscribers { topic, takers }
     }
 }
 
 impl Subscribers {
     /// Returns the number of the topic's other subscriptions.
     pub fn left_out(&self) -> usize {
-        self.topic.image.routing.binding_count(&self.topic.name) - self.all.len()
+        self.topic.image.routing.binding_count(&self.topic.name) - self.takers.all.len()
+    }
+
+    /// Returns the number of those whose filters ran out of steps.
+    pub const fn unfiltered(&self) -> usize {
+        self.takers.unfiltered.len()
     }
 
     pub fn any_wants_envelope(&self) -> bool {
-        self.all.iter().any(|one| !one.is_raw())
+        self.takers.all.iter().any(|one| !one.is_raw())
     }
 }
 

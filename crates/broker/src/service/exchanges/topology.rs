@@ -173,6 +173,8 @@ impl ExchangeService {
         else {
             return Ok(());
         };
+        let subscription = image.routing.subscription_of(&binding);
+        let binding = subscription.map_or(binding, |own| Arc::clone(&own.binding));
         let known = Arc::clone(&image);
         let rights: RightsCheck = Box::new(move |caller: &Caller| {
             if caller.owns_exchange(&known, &source) {

@@ -1,18 +1,22 @@
 //! Gives a message of an SNS topic to its subscribers.
 //!
 //! A queue that can never store its copy must not stop the publisher. That copy goes to the
-//! subscription's redrive queue, or else is dropped and counted. Any other failure is the
-//! publisher's, whose retry may repeat the message in the other queues.
+//! subscription's redrive queue, or else is dropped and counted. A full queue's copy goes there too,
+//! but is never dropped. Any other failure is the publisher's, whose retry may repeat the message in
+//! the other queues.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
 use tidelog_cluster::image::ClusterImage;
 use tidelog_cluster::queue::QueueImage;
 use tidelog_cluster::route::{Route, StoredTarget};
+use tidelog_cluster::routing::sns::Subscription;
 use tidelog_producer::Verdict;
-use tidelog_types::{ErrorCode, QueueId, Refusal, TopicId};
+use tidelog_types::{ErrorCode, QueueId, Refusal};
 use tokio::time::{Instant, timeout};
 
 use super::message::Destination;
@@ -22,8 +26,9 @@ use crate::service::exchanges::sns::{SnsTopic, Subscribers};
 use crate::service::queues::send::ELECTION_WAIT;
 use crate::share::calls::QueueRecord;
 
-/// Minimum time between two log lines about refused copies.
+/// Minimum time between two log lines about subscriptions.
 const LOG_INTERVAL: Duration = Duration::from_secs(5);
+const FULL: ErrorCode = ErrorCode::ThrottlingQuotaExceeded;
 
 /// The records of one message, which only the front end knows.
 pub trait CopyFormat: Sync {
@@ -51,41 +56,58 @@ impl Publisher {
     pub async fn fan_out(
         &self,
         caller: &Caller,
-        Subscribers { topic, all }: &Subscribers,
+        Subscribers { topic, takers }: &Subscribers,
         message: &impl CopyFormat,
     ) -> Result<CopyCounts, Refusal> {
         let image = &topic.image;
-        let first = all.iter().map(|one| (one.queue, one.is_raw())).collect();
-        let refused = self.store(caller, image, first, message).await?;
-        let (mut second, mut dropped) = (Vec::new(), Vec::new());
-        for (one, refusal) in all
-            .iter()
-            .filter_map(|one| Some((one, refused.get(&(one.queue, one.is_raw()))?)))
-        {
-            self.log_refusal(topic, one.queue, refusal);
-            match one.redrive_queue().filter(|id| image.live_queue(*id).is_some()) {
-                Some(redrive) => second.push((one.queue, (redrive, one.is_raw()))),
-                None => dropped.push(one.queue),
+        for queue in &takers.unfiltered {
+            self.warn(
+                topic,
+                *queue,
+                &"its filter policy takes too many steps, so it gets the message unfiltered",
+            );
+        }
+        self.await_leaders(image, &takers.all).await?;
+        // A full queue can fail every retry, and the others would get a duplicate from each.
+        let may_be_full = |one: &&Arc<Subscription>| {
+            let queue = image.queues.get(&one.queue);
+            queue.is_some_and(|queue| queue.refusing_length().or(queue.refusing_bytes()).is_some())
+        };
+        let waves: (Vec<_>, Vec<_>) = takers.all.iter().partition(may_be_full);
+        let (mut redriven, mut dropped) = (0, Vec::new());
+        for wave in <[_; 2]>::from(waves) {
+            let receivers = wave.iter().map(|one| (one.queue, one.is_raw())).collect();
+            let first = self.store(caller, image, receivers, message).await?;
+            let refused = wave.iter().filter_map(|one| {
+                let redrive = one.redrive_queue().filter(|id| image.live_queue(*id).is_some());
+                let refusal = first.get(&(one.queue, one.is_raw()))?;
+                Some((one.queue, refusal, redrive.map(|id| (id, one.is_raw()))))
+            });
+            let refused: Vec<_> = refused.collect();
+            let receivers = refused.iter().filter_map(|(_, _, redrive)| *redrive).collect();
+            let second = self.store(caller, image, receivers, message).await?;
+            for (queue, refusal, redrive) in refused {
+                self.warn(topic, queue, refusal);
+                let last = redrive.map_or(Some(refusal), |redrive| second.get(&redrive));
+                match last {
+                    None => redriven += 1,
+                    Some(last) if [refusal.code, last.code].contains(&FULL) => {
+                        return Err(full(caller, topic, queue));
+                    }
+                    Some(_) => dropped.push(queue),
+                }
             }
         }
-        let receivers = second.iter().map(|(_, receiver)| *receiver).collect();
-        let again = self.store(caller, image, receivers, message).await?;
-        dropped.extend(
-            second
-                .iter()
-                .filter(|(_, receiver)| again.contains_key(receiver))
-                .map(|(queue, _)| queue),
-        );
         let queues = dropped.iter().filter_map(|id| image.queues.get(id));
         join_all(queues.map(|queue| self.context().queues.count_refused(queue))).await;
         Ok(CopyCounts {
-            stored: all.len() - refused.len(),
-            redriven: refused.len() - dropped.len(),
+            stored: takers.all.len() - redriven - dropped.len(),
+            redriven,
             dropped: dropped.len(),
         })
     }
 
-    /// Stores a copy for each receiver. Returns those that can never store theirs.
+    /// Stores a copy for each receiver. Returns those that are full, or can never store theirs.
     async fn store<F: CopyFormat>(
         &self,
         caller: &Caller,
@@ -111,14 +133,6 @@ impl Publisher {
                 None => {}
             }
         }
-        self.await_leaders(
-            forms
-                .values()
-                .flatten()
-                .map(|(_, target)| target.topic.id)
-                .collect(),
-        )
-        .await?;
         let mut pending = Vec::new();
         for (form, targets) in forms {
             let route = Route::of(targets.iter().map(|(_, target)| target.clone()).collect());
@@ -147,9 +161,12 @@ impl Publisher {
 
     /// Fails before any copy is made if a topic stays without a leader. Otherwise each retry would
     /// give the other queues one more duplicate.
-    async fn await_leaders(&self, topics: Vec<TopicId>) -> Result<(), Refusal> {
+    async fn await_leaders(&self, first: &ClusterImage, all: &[Arc<Subscription>]) -> Result<(), Refusal> {
         let are_led = |image: &ClusterImage| {
-            let mut known = topics.iter().filter_map(|id| image.topic(*id));
+            let topics = all
+                .iter()
+                .filter_map(|one| first.queues.get(&one.queue)?.topics.first());
+            let mut known = topics.filter_map(|topic| image.topic(topic.id));
             known.all(|topic| {
                 topic
                     .partitions
@@ -157,7 +174,7 @@ impl Publisher {
                     .any(|partition| partition.leader.is_some())
             })
         };
-        if topics.is_empty() || are_led(&self.context().metadata.image()) {
+        if are_led(&self.context().metadata.image()) {
             return Ok(());
         }
         let mut images = self.context().metadata.subscribe();
@@ -170,18 +187,19 @@ impl Publisher {
         )
     }
 
-    fn log_refusal(&self, topic: &SnsTopic, queue: QueueId, refusal: &Refusal) {
+    fn warn(&self, topic: &SnsTopic, queue: QueueId, cause: &dyn Display) {
         let mut last = self.context().last_refusal.lock();
         if let Some(queue) = topic.image.queues.get(&queue)
             && last.is_none_or(|at| at.elapsed() >= LOG_INTERVAL)
         {
             *last = Some(Instant::now());
-            tracing::warn!(topic = %topic.name, queue = %queue.name, %refusal, "a queue has refused its copy from an SNS topic");
+            tracing::warn!(topic = %topic.name, queue = %queue.name, %cause, "a subscription of an SNS topic has a problem");
         }
     }
 }
 
-/// Returns the refusal of a copy that no retry could store, and fails for any other.
+/// Returns the refusal of a full queue, or of a copy that no retry could store, and fails for
+/// any other.
 fn lasting(verdict: Verdict) -> Result<Refusal, Refusal> {
     use ErrorCode::{InvalidRecord, InvalidRequest, MessageTooLarge};
     match verdict {
@@ -189,11 +207,20 @@ fn lasting(verdict: Verdict) -> Result<Refusal, Refusal> {
             Ok(error)
         }
         Verdict::Failed(error) => Err(error),
-        // Its owner has chosen to refuse publishers rather than to lose messages.
-        _ => Err(Refusal::new(
-            ErrorCode::ThrottlingQuotaExceeded,
-            "a subscribed queue is at its maximum length",
-        )
-        .with_advice("retry once its consumers have caught up")),
+        _ => Ok(Refusal::new(FULL, "the queue is at its maximum length")),
     }
+}
+
+/// The queue's owner has chosen to refuse publishers rather than to lose messages.
+fn full(caller: &Caller, topic: &SnsTopic, id: QueueId) -> Refusal {
+    let queue = topic.image.queues.get(&id).filter(|_| topic.shows(caller, id));
+    let subject = queue.map_or_else(
+        || "a subscribed queue".to_owned(),
+        |queue| format!("the subscribed queue \"{}\"", queue.name),
+    );
+    Refusal::new(
+        FULL,
+        format!("{subject} or its redrive queue is at its maximum length"),
+    )
+    .with_advice("retry once its consumers have caught up, or give its subscription a RedrivePolicy")
 }

@@ -80,7 +80,9 @@ pub(super) async fn unbind(flags: &Flags) -> Result<()> {
     let source = scope.found(&admin, name, routing.describe(name).await).await?;
     let visible = routing.bindings(BindingEnd::Exchange(name)).await?;
     let is_wanted = |one: &ExchangeBinding| {
-        one.destination == wanted.destination && one.key == wanted.key && one.arguments == wanted.arguments
+        let is_alike =
+            source.exchange.kind == "sns" || (one.key == wanted.key && one.arguments == wanted.arguments);
+        one.destination == wanted.destination && is_alike
     };
     if source.binding_count == visible.len() as u64 && !visible.iter().any(is_wanted) {
         let text = format!(

@@ -48,7 +48,7 @@ impl Log {
         let body = format!(r#"{{"store":"{store}"}}"#);
         let mut message = Matcher::new(&body, Vec::new(), 100_000);
         let all = route::subscribers(&self.image, &named("placed"), &mut message, &|_| Ok(()));
-        all.unwrap().iter().map(|one| one.queue).collect()
+        all.all.iter().map(|one| one.queue).collect()
     }
 }
 
@@ -82,6 +82,31 @@ fn topic_with_all_its_filters_still_changes_them() {
     log.subscribe(queues[0], &only("south")).unwrap();
     log.subscribe(queues[MAX_FILTERS], &Terms::default()).unwrap();
     assert_eq!(log.takers("south").len(), 2);
+}
+
+#[test]
+fn costly_filter_pays_for_its_memory_and_takes_no_steps_of_others() {
+    let mut log = with_topic();
+    let queues = [1, 2, 3].map(|number| log.declare(number, false, &[]));
+    let others = vec![r#""*a*b*""#; 900].join(",");
+    let costly = Terms {
+        filter: Some(format!(
+            r#"{{"store":[{{"anything-but":{{"wildcard":[{others}]}}}}]}}"#
+        )),
+        ..only("")
+    };
+    assert!(costly.binding(named("placed"), queues[0]).weight() > others.len() / 16);
+    for (queue, terms) in queues.iter().zip([costly, only("south"), only("north")]) {
+        log.subscribe(*queue, &terms).unwrap();
+    }
+    let body = format!(r#"{{"store":[{}"north"]}}"#, r#""xaxb","#.repeat(50));
+    let mut message = Matcher::new(&body, Vec::new(), 10_000);
+    let takers = route::subscribers(&log.image, &named("placed"), &mut message, &|_| Ok(()));
+    let all: Vec<_> = takers.all.iter().map(|one| one.queue).collect();
+    assert_eq!(
+        (all, takers.unfiltered),
+        (vec![queues[0], queues[2]], vec![queues[0]])
+    );
 }
 
 #[test]
