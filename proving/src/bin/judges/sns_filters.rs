@@ -4,6 +4,7 @@
 mod causes;
 mod compare;
 mod generate;
+mod ruler;
 mod tree;
 
 use std::collections::BTreeSet;
@@ -16,8 +17,9 @@ use tidelog_tests::sqs::LISTEN;
 use tidelog_tests::sqs::client::{SqsClient, topic_arn, url};
 use tidelog_tests::{checkout, python, wait};
 
-use compare::{Message, Ruler, Tally};
+use compare::{Message, Tally};
 use generate::Case;
+use ruler::Ruler;
 
 /// Each policy has its own seed, and ten messages.
 const POLICIES: u64 = 40_000;

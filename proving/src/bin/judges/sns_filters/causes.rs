@@ -5,8 +5,8 @@ use std::net::Ipv6Addr;
 
 use anyhow::Result;
 
-use super::compare::Ruler;
 use super::generate::Case;
+use super::ruler::Ruler;
 use super::tree::Tree;
 
 type Cause = Option<&'static str>;
