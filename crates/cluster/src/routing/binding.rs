@@ -18,7 +18,7 @@ const MAX_DEPTH: usize = 8;
 const UNIT_BYTES: usize = 256;
 /// The argument with the filter policy of an SNS subscription.
 pub(super) const FILTER: &str = "FilterPolicy";
-/// The same part for that argument. A parsed filter can take twenty times the memory of its text.
+/// Size of such a part of a filter, which can take twenty times as much once it is parsed.
 const FILTER_UNIT_BYTES: usize = 16;
 
 /// Queues are named by id, so a new queue of the same name inherits no binding.

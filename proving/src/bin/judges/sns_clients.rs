@@ -21,7 +21,7 @@ use tokio::process::Command;
 use crate::balancer::Balancer;
 use crate::sqs_clients::programs::{with_go, with_node, with_spring};
 use crate::sqs_clients::{judge_parts, log_in, with_tls};
-use orders::Shipping;
+use orders::Shipment;
 
 const PARTS: [&str; 14] = [
     "boto3-open",
@@ -85,9 +85,9 @@ async fn run(folder: &Path, client: &str, cloud: &Cloud) -> Result<String> {
     };
     cloud.admit(&mut program, "shop", &RULES)?;
     let shipping = if client == "kombu" {
-        Shipping::GetsAll
+        Shipment::GetsAll
     } else {
-        Shipping::Filters
+        Shipment::Filters
     };
     orders::run(program, &cloud.admin, shipping).await
 }

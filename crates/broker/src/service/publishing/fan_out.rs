@@ -1,9 +1,9 @@
 //! Gives a message of an SNS topic to its subscribers.
 //!
 //! A queue that can never store its copy must not stop the publisher. That copy goes to the
-//! subscription's redrive queue, or else is dropped and counted. A full queue's copy goes there too,
-//! but is never dropped. Any other failure is the publisher's, whose retry may repeat the message in
-//! the other queues.
+//! subscription's redrive queue, or else is dropped and counted. A full queue's copy goes there
+//! too, but is never dropped. Any other failure is the publisher's, whose retry may repeat the
+//! message in the other queues.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;

@@ -28,7 +28,7 @@ const MIN_CENTS_TO_SHIP: u32 = 1000;
 const TIMEOUT: Duration = Duration::from_mins(2);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Shipping {
+pub(super) enum Shipment {
     /// Its subscriptions take only parcels from [`MIN_CENTS_TO_SHIP`] on.
     Filters,
     GetsAll,
@@ -44,7 +44,7 @@ struct Script {
 }
 
 /// Returns a summary of a run without fault.
-pub(super) async fn run(mut program: Command, admin: &Admin, shipping: Shipping) -> Result<String> {
+pub(super) async fn run(mut program: Command, admin: &Admin, shipping: Shipment) -> Result<String> {
     let (began, mut script) = (Instant::now(), Script::new(shipping));
     program.stdin(Stdio::piped()).stdout(Stdio::piped());
     let mut group = Group::spawn(program.stderr(Stdio::piped()))?;
@@ -78,7 +78,7 @@ pub(super) async fn run(mut program: Command, admin: &Admin, shipping: Shipping)
 }
 
 impl Script {
-    fn new(shipping: Shipping) -> Self {
+    fn new(shipping: Shipment) -> Self {
         let (mut script, mut sequences) = (Self::default(), BTreeMap::<_, VecDeque<_>>::new());
         for suffix in ["", ".fifo"] {
             let (is_fifo, mut lines) = (!suffix.is_empty(), Vec::new());
@@ -90,7 +90,7 @@ impl Script {
                     format!(r#"{delivery} {cents} {{"id": {id}, "note": "\"Größe\" <1+1 & 5%> 📦"}}"#);
                 lines.push(format!("order-placed{suffix} c{customer} o{id} {order}\n"));
                 let ships =
-                    shipping == Shipping::GetsAll || (delivery == "parcel" && cents >= MIN_CENTS_TO_SHIP);
+                    shipping == Shipment::GetsAll || (delivery == "parcel" && cents >= MIN_CENTS_TO_SHIP);
                 for service in ["inventory", "payment"]
                     .into_iter()
                     .chain(ships.then_some("shipping"))

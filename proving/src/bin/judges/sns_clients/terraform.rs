@@ -11,7 +11,7 @@ use tidelog_tests::program::stderr;
 use tokio::process::Command;
 use tokio::time::timeout;
 
-use super::orders::{self, Shipping};
+use super::orders::{self, Shipment};
 use super::{Cloud, programs, with_python};
 
 const VERSION: &str = "1.15.5";
@@ -54,7 +54,7 @@ pub(super) async fn run(folder: &Path, cloud: &Cloud) -> Result<String> {
     }
     let mut program = with_python("with_boto3.py")?;
     cloud.admit(program.arg("--existing"), "shop", &RULES_OF_SHOP)?;
-    let summary = orders::run(program, &cloud.admin, Shipping::Filters).await?;
+    let summary = orders::run(program, &cloud.admin, Shipment::Filters).await?;
     let made = names(&cloud.admin).await?;
     ensure!(
         made.len() == 18,
