@@ -3,7 +3,8 @@
 //! 1. Messages are stored once, in the order in which they were pushed (A2). They gather into
 //!    batches only while earlier ones are under way.
 //! 2. A message fails after [`PATIENCE`] without progress. A full disk suspends that time.
-//! 3. A message that the topic refuses fails alone. Its batch is split.
+//! 3. A message that the topic refuses fails alone. Its batch is split. If an earlier attempt may
+//!    have stored the batch, its other messages fail too, but with an error that invites a retry.
 //! 4. A message for a queue that limits its length waits until all earlier ones are stored and the
 //!    queue is counted. It is refused only by a count that began after its arrival.
 //! 5. The leader may leave out a message whose id it checks, so those have no sequence. Their id
@@ -222,7 +223,7 @@ impl<M: Clone> Outbox<M> {
         let outcome = match result {
             Ok(()) => AttemptOutcome::Stored { base_offset: 0 },
             Err(error) if error.is_outcome_unknown => AttemptOutcome::Lost { error },
-            Err(error) if matches!(error.code, ErrorCode::InvalidRecord | ErrorCode::MessageTooLarge) => {
+            Err(error) if blames_messages(&error) => {
                 let messages = self.batches.get(&batch).map(|open| open.messages.clone());
                 let (parts, _) = split(messages.unwrap_or_default(), &error);
                 let into = parts.iter().zip(self.next_batch..).map(|(part, id)| Part {
@@ -358,6 +359,18 @@ impl<M: Clone> Outbox<M> {
                     let messages = self.close(batch);
                     self.report(messages, Verdict::Taken);
                 }
+                Effect::Fail {
+                    batch,
+                    why: FailureReason::Refused(error),
+                    ..
+                } if blames_messages(&error) => {
+                    let (parts, culprits) = split(self.close(batch), &error);
+                    let text = "the message may or may not be in its queue: its batch had an invalid message, and was \
+                                refused after a lost attempt";
+                    let unclear = Refusal::new(ErrorCode::RequestTimedOut, text).with_advice("retry");
+                    self.report(parts.concat(), Verdict::Failed(unclear.with_unknown_outcome()));
+                    self.report(culprits, Verdict::Failed(error.with_records(Vec::new())));
+                }
                 Effect::Fail { batch, why, .. } => {
                     let verdict = match why {
                         FailureReason::Refused(error) => Verdict::Failed(error),
@@ -378,6 +391,10 @@ impl<M: Clone> Outbox<M> {
             }
         }
     }
+}
+
+const fn blames_messages(error: &Refusal) -> bool {
+    matches!(error.code, ErrorCode::InvalidRecord | ErrorCode::MessageTooLarge)
 }
 
 /// Returns the batches to try in place of a refused one, and the messages that are to blame. If

@@ -137,6 +137,24 @@ fn bad_message_fails_alone_whether_or_not_it_is_named() {
 }
 
 #[test]
+fn good_message_is_not_blamed_after_a_lost_attempt() {
+    let (mut rig, is_first) = (Rig::with(4, None), std::cell::Cell::new(true));
+    rig.run(5, |messages| {
+        let at = messages.iter().position(|message| *message == 2)?;
+        Some(if is_first.replace(false) {
+            error(ErrorCode::NotLeaderOrFollower).with_unknown_outcome()
+        } else {
+            error(ErrorCode::InvalidRecord).with_records(vec![at as u32])
+        })
+    });
+    assert_eq!(rig.verdicts.len(), 4);
+    assert_eq!(
+        rig.with_verdict(&Verdict::Failed(error(ErrorCode::InvalidRecord))),
+        [2]
+    );
+}
+
+#[test]
 fn messages_fail_after_thirty_seconds_without_a_leader() {
     let (mut rig, cause) = (Rig::with(50, None), Some(error(ErrorCode::LeaderNotAvailable)));
     rig.run(29, |_| cause.clone());
