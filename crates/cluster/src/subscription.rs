@@ -22,8 +22,9 @@ pub enum Status {
     Denied,
 }
 
-/// A binding needs read on its source, and write on an exchange that is its destination.
-pub fn status(security: &SecurityImage, binding: &Binding, stamp: &Stamp) -> Status {
+/// A binding needs read on its source, and write on an exchange that is its destination. An SNS
+/// subscription needs write on its queue's topic. `security` may be other rules than the image's.
+pub fn status(image: &ClusterImage, security: &SecurityImage, binding: &Binding, stamp: &Stamp) -> Status {
     let Some(user) = &stamp.creator else {
         return Status::Allowed;
     };
@@ -39,9 +40,17 @@ pub fn status(security: &SecurityImage, binding: &Binding, stamp: &Stamp) -> Sta
         },
         Resource::Topic(binding.source.as_str()),
     );
+    let destination = match &binding.destination {
+        Destination::Exchange(name) => Some(name.as_str()),
+        _ => image.routing.subscription_of(binding).and_then(|own| {
+            let topic = image.queues.get(&own.queue)?.topics.first()?;
+            Some(image.topic(topic.id)?.name.as_str())
+        }),
+    };
     let is_denied = security.denies(grantee, Some(ANY_HOST), Operation::Read, source)
-        || matches!(&binding.destination, Destination::Exchange(name)
-            if security.denies(grantee, Some(ANY_HOST), Operation::Write, Resource::Topic(name.as_str())));
+        || destination.is_some_and(|name| {
+            security.denies(grantee, Some(ANY_HOST), Operation::Write, Resource::Topic(name))
+        });
     let exists = !user.is_local() || security.user(user).is_some();
     if is_denied {
         Status::Denied
@@ -58,6 +67,7 @@ pub fn stopped_for<'a>(image: &'a ClusterImage, binding: &Arc<Binding>) -> Optio
         return None;
     }
     let stamp = image.routing.stamp(&Key::Binding(Arc::clone(binding)))?;
-    let is_stopped = stamp.subscriber.is_some() && status(&image.security, binding, stamp) == Status::Denied;
+    let is_stopped =
+        stamp.subscriber.is_some() && status(image, &image.security, binding, stamp) == Status::Denied;
     stamp.creator.as_ref().filter(|_| is_stopped)
 }

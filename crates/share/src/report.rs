@@ -257,7 +257,7 @@ impl fmt::Display for Hindrance {
                 f,
                 "one of the queue's topics was deleted permanently; delete the queue and create it again, \
                  even if the topic has been re-created. Without --from beginning, it then skips the records that wait \
-                 in its other topics"
+                 in its other topics. Its bindings and SNS subscriptions end with it, so make those again too"
             ),
             Self::SilentLeader(partition) => write!(f, "the leader of {partition} did not answer; {advice}"),
             Self::OpenTransaction => write!(

@@ -151,7 +151,7 @@ fn takes_over(image: &ClusterImage, request: &EditRequest, binding: &Arc<Binding
         && (stamp.subscriber.as_ref().map(|own| &own.teams)
             != request.subscriber.as_ref().map(|own| &own.teams)
             || stamp.creator != request.user
-            || status(&image.security, binding, stamp) != Status::Allowed)
+            || status(image, &image.security, binding, stamp) != Status::Allowed)
 }
 
 fn apply(draft: &mut Draft, request: &EditRequest) {

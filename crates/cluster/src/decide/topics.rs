@@ -463,7 +463,7 @@ fn check_compactable(image: &ClusterImage, topic: &TopicImage) -> Result<(), Ref
         return Ok(());
     }
     let text = format!(
-        "topic {} cannot be compacted, because its AMQP queue would keep only the newest message of each \
+        "topic {} cannot be compacted, because its bound queue would keep only the newest message of each \
          routing key",
         topic.name
     );

@@ -24,7 +24,7 @@ pub(super) async fn warnings(caller: &Caller, before: &SecurityImage, after: &Cl
             continue;
         };
         let can_stop = stamp.subscriber.is_some();
-        let effect = match [before, &after.security].map(|rules| status(rules, binding, stamp)) {
+        let effect = match [before, &after.security].map(|rules| status(after, rules, binding, stamp)) {
             [old, new] if old == new => continue,
             [_, Status::Denied] if can_stop => {
                 "is stopped, and gets no messages. It goes on if the deny is removed, or another user binds it"

@@ -12,7 +12,7 @@ use crate::security::{
 use crate::{Change, ClusterImage, FeatureLevel, MetadataIndex, decide, testing};
 
 /// Applies the edits, and returns the number of changes.
-fn alter(image: &mut ClusterImage, now_ms: i64, edits: &[Edit]) -> Result<usize, ErrorCode> {
+pub(super) fn alter(image: &mut ClusterImage, now_ms: i64, edits: &[Edit]) -> Result<usize, ErrorCode> {
     let (index, edits) = (MetadataIndex(image.index.0 + 1), edits.to_vec());
     let (changes, outcome) = decide(
         image,

@@ -1,14 +1,21 @@
 //! Tests of SNS's topics and subscriptions.
 
+use std::sync::Arc;
+
 use tidelog_filter::{Matcher, Scope};
 use tidelog_types::QueueId;
 
-use super::routing::{binding, named};
+use super::routing::{binding, named, request};
 use super::*;
 use crate::queue::MAX_NOTES_BYTES;
 use crate::route::{self, Envelope, Origin};
 use crate::routing::sns::{MAX_FILTERS, TOPIC_POLICY, Terms};
-use crate::routing::{Arguments, Destination, Edit, Exchange, ExchangeKind, Fault, Key, Value, Vhost};
+use crate::routing::{
+    AlterRouting, Arguments, Destination, Edit, EditRequest, Exchange, ExchangeKind, Fault, Key, Subscriber,
+    Value, Vhost,
+};
+use crate::security::{self, Operation, Permission, Resource, Rule};
+use crate::subscription::stopped_for;
 use crate::testing::arguments;
 
 fn with_topic() -> Log {
@@ -107,6 +114,37 @@ fn costly_filter_pays_for_its_memory_and_takes_no_steps_of_others() {
         (all, takers.unfiltered),
         (vec![queues[0], queues[2]], vec![queues[0]])
     );
+}
+
+#[test]
+fn deny_on_the_queue_stops_its_subscription() {
+    let mut log = with_topic();
+    let queue = log.declare(1, false, &[]);
+    let subscriber = Some(Arc::new(Subscriber {
+        teams: Vec::new(),
+        address: None,
+    }));
+    let edits = vec![EditRequest {
+        subscriber,
+        ..request(log.subscription_edit(queue, &Terms::default()))
+    }];
+    let (sender, sequence) = (log.incarnation(1), log.image.index.0);
+    log.apply(Command::AlterRouting(AlterRouting {
+        sender,
+        sequence,
+        edits,
+    }))
+    .unwrap();
+    let binding = Terms::default().binding(named("placed"), queue);
+    for (topic, is_stopped) in [("q2", false), ("q1", true)] {
+        let rule = Rule::allow(&"ada".parse().unwrap(), Operation::Write, Resource::Topic(topic));
+        let deny = security::Edit::AddRule(Rule {
+            permission: Permission::Deny,
+            ..rule
+        });
+        super::security::alter(&mut log.image, 0, &[deny]).unwrap();
+        assert_eq!(stopped_for(&log.image, &binding).is_some(), is_stopped);
+    }
 }
 
 #[test]
