@@ -114,7 +114,7 @@ pub(crate) fn changes(call: &Call<'_>, queue: &str, given: &Attributes) -> Resul
             }
             (Attribute::FifoQueue, _) => {}
             (Attribute::SqsManagedSseEnabled, Value::Flag(false)) | (_, Value::Unset) => {
-                changes.notes.remove.push(note_name(*attribute))
+                changes.notes.remove.push(note_name(*attribute));
             }
             _ => set(&mut changes.notes.set, &note_name(*attribute), value.text("")),
         }

@@ -82,7 +82,11 @@ async fn forms_and_filters(sqs: &SqsClient) -> Result<()> {
     let first = sqs.subscribe("placed", "shipping", &north).await?;
     assert_eq!(sqs.subscribe("placed", "shipping", &[]).await?, first);
     let other = sqs.subscribe("placed", "payment", &[RAW]).await;
-    ensure!(other.is_err_and(|error| error.to_string().contains("exists")));
+    ensure!(other.is_err_and(|error| {
+        error
+            .to_string()
+            .contains("Subscription already exists with different attributes")
+    }));
     let total = [
         ("MessageAttributes.entry.1.Name", "total"),
         ("MessageAttributes.entry.1.Value.DataType", "Number"),
@@ -151,6 +155,9 @@ async fn refused_copy_is_redriven_or_counted(sqs: &SqsClient, tidelog: &Program)
     for queue in ["guarded", "careless"] {
         tidelog.ok(&["topic", "alter", queue, "--config", "max.message.bytes=1024"])?;
     }
+    create(sqs, "resent", &[]).await?;
+    let small = sqs.subscribe("resent", "careless", &[]).await;
+    ensure!(small.is_err_and(|error| error.to_string().contains("max.message.bytes=524288")));
     // A queue that joins the topic later must not cost the subscriber its messages.
     tidelog.ok(&["queue", "create", "onlooker", "--topic", "healthy"])?;
     ensure!(sqs.subscribe("sent", "onlooker", &[]).await.is_err());
@@ -189,10 +196,7 @@ async fn full_queue_gives_no_other_a_duplicate(sqs: &SqsClient, tidelog: &Progra
         "share.overflow=reject-publish",
     ];
     tidelog.ok(&[&["queue", "alter", "narrow"], &limit[..]].concat())?;
-    let error = publish(sqs, "packed", "first", &[])
-        .await
-        .unwrap_err()
-        .to_string();
+    let error = format!("{:?}", publish(sqs, "packed", "first", &[]).await);
     ensure!(
         error.contains("Throttling") && error.contains("narrow"),
         "{error}"

@@ -12,7 +12,7 @@ use crate::attributes::deduplicates_by_group;
 use crate::records::{record_of, scoped_id};
 
 /// Maximum size of an envelope, in bytes. The topic of a queue from CreateQueue takes that much.
-const MAX_ENVELOPE_BYTES: usize = 2 * MAX_MESSAGE_BYTES as usize - 64 * 1024;
+pub(super) const MAX_ENVELOPE_BYTES: usize = 2 * MAX_MESSAGE_BYTES as usize - 64 * 1024;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Form {

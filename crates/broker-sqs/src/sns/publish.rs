@@ -10,9 +10,7 @@ use tidelog_broker::service::exchanges::sns::{Outlet, Subscribers};
 use tidelog_cluster::routing::sns::MAX_FILTER_STEPS;
 use tidelog_filter::{Attribute, Matcher};
 use tidelog_sqs::request::NewMessage;
-use tidelog_sqs::sns::attributes::{
-    CONTENT_BASED_DEDUPLICATION, DEFAULT_MESSAGE_BYTES, MAXIMUM_MESSAGE_SIZE,
-};
+use tidelog_sqs::sns::attributes::CONTENT_BASED_DEDUPLICATION;
 use tidelog_sqs::sns::{Notification, Publication, Receipt};
 use tidelog_sqs::{Error, ErrorKind, names};
 use tokio::time::{Instant, timeout_at};
@@ -122,7 +120,6 @@ impl Publishes {
             sequence_number: names::is_fifo(name).then(|| self.next_number(at_ms)),
         };
         let notification = Notification {
-            topic_arn: &names::topic_arn(call.region, name),
             publication: &publication,
             receipt: &receipt,
             at_ms,
@@ -183,8 +180,7 @@ fn next_wave(messages: &[ReadyMessage]) -> &[ReadyMessage] {
 }
 
 fn check_size(outlet: &Outlet, publications: &[Publication]) -> Result<(), Error> {
-    let own = topics::stored(&outlet.topic, MAXIMUM_MESSAGE_SIZE).and_then(|text| text.parse().ok());
-    let max_bytes = own.unwrap_or(DEFAULT_MESSAGE_BYTES);
+    let max_bytes = topics::max_message_bytes(&outlet.topic);
     let size_bytes: usize = publications.iter().map(Publication::size_bytes).sum();
     if size_bytes <= max_bytes {
         return Ok(());

@@ -11,6 +11,7 @@ use tidelog_sqs::sns::{ListedSubscription, PAGE_SIZE, Response, SubscriptionName
 use tidelog_sqs::{Error, ErrorKind, names};
 use tidelog_types::{ErrorCode, QueueId, Refusal};
 
+use super::copies::MAX_ENVELOPE_BYTES;
 use super::topics;
 use crate::call::{Call, Queue};
 use crate::errors::refused;
@@ -28,17 +29,23 @@ pub(super) async fn create(
     for _ in 0..ATTEMPTS {
         let topic = topics::find(call, Operation::Read, name)?;
         let queue = receiver(call, &topic, queue_at(endpoint)?)?;
-        let old = topic
-            .image
-            .routing
-            .subscription(&topic.name, queue.own.id)
-            .map(|old| terms_of(&topic, old));
+        let stored = topic.image.routing.subscription(&topic.name, queue.own.id);
+        let (mut old, redrive) = (
+            stored.map(|own| terms_of(&topic, own)),
+            stored.and_then(|own| own.terms().redrive),
+        );
         let new = changed(call, (&topic, &queue), old.clone().unwrap_or_default(), given)?;
+        // A redrive queue that was created again is no other attribute.
+        if let Some(old) = &mut old
+            && redrive.map(|(name, _)| name).as_ref() == new.redrive.as_ref().map(|(name, _)| name)
+        {
+            old.redrive.clone_from(&new.redrive);
+        }
         match &old {
-            // MassTransit looks for the word "exists", and then sets the attributes.
+            // Frameworks look for AWS's words, and then set the attributes.
             Some(old) if !are_alike(old, &new) => {
                 return Err(Error::invalid(format!(
-                    "the subscription of queue \"{}\" already exists with other attributes; use \
+                    "Subscription already exists with different attributes for queue \"{}\"; use \
                      SetSubscriptionAttributes",
                     queue.name()
                 )));
@@ -49,7 +56,8 @@ pub(super) async fn create(
                     queue.name()
                 )));
             }
-            _ => {}
+            None => check_room(&topic, &queue)?,
+            Some(_) => {}
         }
         if store(call, &topic, queue.own.id, &old.unwrap_or(new)).await? {
             return Ok(Response::SubscriptionArn(arn(call, &topic, queue.own.id)));
@@ -209,6 +217,24 @@ fn receiver(call: &Call<'_>, topic: &SnsTopic, name: &str) -> Result<Queue, Erro
         )));
     }
     Ok(queue)
+}
+
+/// Refuses a queue that would drop the topic's large messages. JSON's escapes can double one.
+fn check_room(topic: &SnsTopic, queue: &Queue) -> Result<(), Error> {
+    let needed = MAX_ENVELOPE_BYTES.min(2 * topics::max_message_bytes(topic));
+    let Some(own) = queue
+        .topic()
+        .filter(|own| (own.configs.max_message_bytes() as usize) < needed)
+    else {
+        return Ok(());
+    };
+    Err(Error::invalid(format!(
+        "queue \"{}\" could not store the topic's largest messages; run `tidelog topic alter {} --config \
+         max.message.bytes={}`",
+        queue.name(),
+        own.name,
+        needed.next_power_of_two()
+    )))
 }
 
 /// Leaves out a redrive queue that is deleted, so that tools which compare attributes set it again.

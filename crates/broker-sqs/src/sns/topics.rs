@@ -9,8 +9,8 @@ use tidelog_cluster::routing::{Arguments, MAX_NAME_BYTES, Value};
 use tidelog_sqs::limits::MAX_TAGS;
 use tidelog_sqs::request::Tags;
 use tidelog_sqs::sns::attributes::{
-    CONTENT_BASED_DEDUPLICATION, DISPLAY_NAME, FIFO_THROUGHPUT_SCOPE, FIFO_TOPIC, POLICY, TopicAttributes,
-    default_policy,
+    CONTENT_BASED_DEDUPLICATION, DEFAULT_MESSAGE_BYTES, DISPLAY_NAME, FIFO_THROUGHPUT_SCOPE, FIFO_TOPIC,
+    MAXIMUM_MESSAGE_SIZE, POLICY, TopicAttributes, default_policy,
 };
 use tidelog_sqs::sns::{PAGE_SIZE, Response};
 use tidelog_sqs::{Error, ErrorKind, names};
@@ -31,6 +31,11 @@ pub(super) fn find(call: &Call<'_>, operation: Operation, name: &str) -> Result<
 /// Returns a stored attribute.
 pub(super) fn stored<'a>(topic: &'a SnsTopic, attribute: &str) -> Option<&'a str> {
     topic.arguments().get(attribute)?.as_str()
+}
+
+pub(super) fn max_message_bytes(topic: &SnsTopic) -> usize {
+    let own = stored(topic, MAXIMUM_MESSAGE_SIZE).and_then(|text| text.parse().ok());
+    own.unwrap_or(DEFAULT_MESSAGE_BYTES)
 }
 
 pub(super) fn arn(call: &Call<'_>, topic: &SnsTopic) -> String {
@@ -78,11 +83,13 @@ pub(super) async fn create(
         let other = wanted
             .iter()
             .find(|(attribute, value)| stored(&topic, attribute) != value.as_deref());
-        let other = other.map(|(attribute, _)| format!("another value of attribute {attribute}"));
-        let other_tags = || (!tags.is_empty() && tags != tags_of(&topic)).then(|| "other tags".to_owned());
-        if let Some(difference) = other.or_else(other_tags) {
+        let (other, own) = (other.map(|(name, _)| ("attributes", name)), tags_of(&topic));
+        let other_tag = tags.iter().find(|(key, value)| own.get(*key) != Some(value));
+        // Frameworks look for AWS's words, and then change the topic.
+        if let Some((kind, key)) = other.or_else(|| other_tag.map(|(key, _)| ("tags", key))) {
             return Err(Error::invalid(format!(
-                "topic \"{name}\" already exists with {difference}; choose another name, or change the topic"
+                "Topic already exists with different {kind}: \"{name}\" differs in {key}; choose another name, or \
+                 change the topic"
             )));
         }
     }
@@ -117,6 +124,8 @@ pub(super) fn attributes(call: &Call<'_>, name: &str) -> Result<Response, Error>
     let defaults = [
         (POLICY, default_policy(&arn)),
         (DISPLAY_NAME, String::new()),
+        // No rule applies to queues, but tools read the attribute.
+        ("EffectiveDeliveryPolicy", "{}".to_owned()),
         ("TopicArn", arn),
         ("Owner", names::ACCOUNT.to_owned()),
         ("SubscriptionsConfirmed", count.to_string()),

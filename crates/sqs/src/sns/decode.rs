@@ -11,6 +11,7 @@ use crate::params::{Node, Params};
 use crate::request::{NewMessage, Tags};
 use crate::{json, names};
 
+const MAX_ARN_BYTES: usize = 512;
 const MAX_TOPIC_BYTES: usize = 256;
 /// Maximum number of a message's attributes.
 const MAX_ATTRIBUTES: usize = 100;
@@ -48,15 +49,19 @@ pub(crate) fn decode(action: Action, mut all: Params) -> Result<Request, Error> 
             Request::OnTopic(topic(params, "ResourceArn")?, TopicAction::Untag(keys))
         }
         Action::Publish => {
-            Request::OnTopic(target(params)?, TopicAction::Publish(publication(params)?.into()))
+            let (name, arn) = target(params)?;
+            Request::OnTopic(name, TopicAction::Publish(publication(params, &arn)?.into()))
         }
-        _ => Request::OnTopic(topic(params, "TopicArn")?, topic_action(action, params)?),
+        _ => {
+            let (name, arn) = topic_with_arn(params, "TopicArn")?;
+            Request::OnTopic(name, topic_action(action, params, &arn)?)
+        }
     };
     all.finish()?;
     Ok(request)
 }
 
-fn topic_action(action: Action, params: &mut Params) -> Result<TopicAction, Error> {
+fn topic_action(action: Action, params: &mut Params, arn: &str) -> Result<TopicAction, Error> {
     Ok(match action {
         Action::DeleteTopic => TopicAction::Delete,
         Action::GetTopicAttributes => TopicAction::GetAttributes,
@@ -75,7 +80,7 @@ fn topic_action(action: Action, params: &mut Params) -> Result<TopicAction, Erro
             let items = params.within("PublishBatchRequestEntries", |list| {
                 list.list("entries", "member")
             })?;
-            let entry = |(id, mut entry): (String, Params)| match publication(&mut entry)
+            let entry = |(id, mut entry): (String, Params)| match publication(&mut entry, arn)
                 .and_then(|content| entry.finish().map(|()| content))
             {
                 Ok(content) => Ok((id, content)),
@@ -125,13 +130,18 @@ fn create_topic(params: &mut Params) -> Result<Request, Error> {
 }
 
 fn topic(params: &mut Params, name: &str) -> Result<String, Error> {
-    let arn = params.required(name)?;
-    let topic = names::resource(&arn, Service::Sns).filter(|topic| is_topic_name(topic));
-    let wrong = || Error::bad_value(name, &arn, "a topic's ARN, as CreateTopic returns it");
-    topic.map(str::to_owned).ok_or_else(wrong)
+    topic_with_arn(params, name).map(|(topic, _)| topic)
 }
 
-fn target(params: &mut Params) -> Result<String, Error> {
+fn topic_with_arn(params: &mut Params, name: &str) -> Result<(String, String), Error> {
+    let arn = params.required(name)?;
+    let topic = names::resource(&arn, Service::Sns)
+        .filter(|topic| is_topic_name(topic) && arn.len() <= MAX_ARN_BYTES);
+    let wrong = || Error::bad_value(name, &arn, "a topic's ARN, as CreateTopic returns it");
+    Ok((topic.ok_or_else(wrong)?.to_owned(), arn))
+}
+
+fn target(params: &mut Params) -> Result<(String, String), Error> {
     if params.take("PhoneNumber").is_some() {
         return Err(Error::invalid("this server sends no SMS; publish to a TopicArn"));
     }
@@ -140,7 +150,7 @@ fn target(params: &mut Params) -> Result<String, Error> {
     } else {
         "TopicArn"
     };
-    topic(params, name)
+    topic_with_arn(params, name)
 }
 
 fn subscription(params: &mut Params) -> Result<SubscriptionName, Error> {
@@ -192,7 +202,7 @@ fn tags(params: &mut Params) -> Result<Tags, Error> {
     checked_tags(params.within("Tags", |map| map.map("the tag", ["member", "Key"]))?)
 }
 
-fn publication(params: &mut Params) -> Result<Publication, Error> {
+fn publication(params: &mut Params, arn: &str) -> Result<Publication, Error> {
     let (whole, subject) = (params.required("Message")?, params.text("Subject")?);
     if let Some(subject) = subject.as_ref().filter(|subject| !attributes::is_line(subject)) {
         return Err(Error::bad_value(
@@ -222,6 +232,7 @@ fn publication(params: &mut Params) -> Result<Publication, Error> {
         ..NewMessage::default()
     };
     Ok(Publication {
+        topic_arn: arn.to_owned(),
         message,
         subject,
         structure,

@@ -10,9 +10,10 @@ use crate::json;
 use crate::message::MessageAttribute;
 use crate::output::Part;
 
+const NOWHERE: &str = "https://sns.invalid/";
+
 #[derive(Debug, Clone, Copy)]
 pub struct Notification<'a> {
-    pub topic_arn: &'a str,
     pub publication: &'a Publication,
     pub receipt: &'a Receipt,
     /// Milliseconds since 1970.
@@ -35,10 +36,15 @@ impl Notification<'_> {
                 "SequenceNumber",
                 Part::optional(receipt.sequence_number.map(|number| number.to_string())),
             ),
-            ("TopicArn", Part::text(self.topic_arn)),
+            ("TopicArn", Part::text(&self.publication.topic_arn)),
             ("Subject", Part::optional(self.publication.subject.as_ref())),
             ("Message", Part::text(&message.body)),
             ("Timestamp", Part::text(format!("{time:.3}"))),
+            // Some parsers need these fields. No check of a signature accepts them.
+            ("SignatureVersion", Part::text("1")),
+            ("Signature", Part::text("unsigned")),
+            ("SigningCertURL", Part::text(NOWHERE)),
+            ("UnsubscribeURL", Part::text(NOWHERE)),
             (
                 "MessageAttributes",
                 Part::Map(["", ""], attributes.collect()).unless_empty(),
@@ -46,6 +52,8 @@ impl Notification<'_> {
         ]);
         let mut out = Vec::with_capacity(message.size_bytes() + 512);
         json::write(&mut out, &tree);
+        // Some consumers recognize an envelope by AWS's spaces around the first colon.
+        out.splice(7..8, *b" : ");
         let text = String::from_utf8(out).expect("JSON is UTF-8");
         // JSON allows these two characters, and XML does not.
         if text.contains('\u{fffe}') || text.contains('\u{ffff}') {

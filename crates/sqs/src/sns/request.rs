@@ -49,6 +49,8 @@ pub enum SubscriptionAction {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Publication {
+    /// The ARN as the publisher has written it. Consumers compare it with their own copy.
+    pub(super) topic_arn: String,
     /// The message as a queue gets it without an envelope.
     pub message: NewMessage,
     pub subject: Option<String>,

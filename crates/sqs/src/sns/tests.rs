@@ -81,15 +81,16 @@ fn envelope_keeps_types_and_any_characters() {
         sequence_number: Some(5),
     };
     let text = Notification {
-        topic_arn: "arn",
         publication: &publication,
         receipt: &receipt,
         at_ms: 1000,
     }
     .to_json();
-    assert!(crate::message::is_text(&text));
+    assert!(crate::message::is_text(&text) && text.starts_with(r#"{"Type" : "Notification""#));
     let expected = json!({
-        "Type": "Notification", "MessageId": "id", "SequenceNumber": "5", "TopicArn": "arn", "Subject": "s",
+        "Type": "Notification", "MessageId": "id", "SequenceNumber": "5", "Subject": "s",
+        "TopicArn": TOPIC.strip_prefix("TopicArn="), "UnsubscribeURL": "https://sns.invalid/",
+        "SignatureVersion": "1", "Signature": "unsigned", "SigningCertURL": "https://sns.invalid/",
         "Message": "\"\0\u{ffff}", "Timestamp": "1970-01-01T00:00:01.000Z",
         "MessageAttributes": {"a1": {"Type": "Number.long", "Value": "7"}, "a2": {"Type": "Binary", "Value": "AgM="}},
     });

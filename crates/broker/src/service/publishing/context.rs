@@ -1,5 +1,6 @@
 //! The parts of the broker that the publisher's tasks share.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -9,7 +10,7 @@ use tidelog_cluster::ids::BrokerIncarnation;
 use tidelog_fair::{Cpu, Limit, Pool};
 use tidelog_metadata::Metadata;
 use tidelog_producer::{Identity, Verdict};
-use tidelog_types::{ProducerEpoch, Refusal};
+use tidelog_types::{ProducerEpoch, QueueId, Refusal};
 use tokio::sync::{Mutex, watch};
 use tokio::time::Instant;
 
@@ -35,8 +36,8 @@ pub(super) struct Context {
     pub(super) cpu: Cpu,
     pub(super) batches: Pool,
     pub(super) is_blocked: watch::Sender<bool>,
-    /// The time of the last log line about a copy that a subscriber has refused.
-    pub(super) last_refusal: parking_lot::Mutex<Option<Instant>>,
+    /// The time of the last log line about each subscribed queue with a problem.
+    pub(super) warned_queues: parking_lot::Mutex<BTreeMap<QueueId, Instant>>,
     log: LogService,
     /// The one that was handed out last.
     identity: Mutex<Option<Identity>>,
@@ -61,7 +62,7 @@ impl Context {
             cpu: host.resources.cpu.clone(),
             batches: host.resources.pool(BATCHES),
             is_blocked: watch::Sender::new(false),
-            last_refusal: parking_lot::Mutex::default(),
+            warned_queues: parking_lot::Mutex::default(),
             log,
             identity: Mutex::new(None),
             series: rand::random(),

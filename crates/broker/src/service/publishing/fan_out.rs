@@ -26,8 +26,9 @@ use crate::service::exchanges::sns::{SnsTopic, Subscribers};
 use crate::service::queues::send::ELECTION_WAIT;
 use crate::share::calls::QueueRecord;
 
-/// Minimum time between two log lines about subscriptions.
-const LOG_INTERVAL: Duration = Duration::from_secs(5);
+/// Minimum time between two log lines about one queue, and the most queues in that time.
+const LOG_INTERVAL: Duration = Duration::from_mins(1);
+const MAX_LOGGED_QUEUES: usize = 100;
 const FULL: ErrorCode = ErrorCode::ThrottlingQuotaExceeded;
 
 /// The records of one message, which only the front end knows.
@@ -67,7 +68,7 @@ impl Publisher {
                 &"its filter policy takes too many steps, so it gets the message unfiltered",
             );
         }
-        self.await_leaders(image, &takers.all).await?;
+        self.await_leaders(topic, &takers.all).await?;
         // A full queue can fail every retry, and the others would get a duplicate from each.
         let may_be_full = |one: &&Arc<Subscription>| {
             let queue = image.queues.get(&one.queue);
@@ -159,40 +160,46 @@ impl Publisher {
         Ok(refused)
     }
 
-    /// Fails before any copy is made if a topic stays without a leader. Otherwise each retry would
-    /// give the other queues one more duplicate.
-    async fn await_leaders(&self, first: &ClusterImage, all: &[Arc<Subscription>]) -> Result<(), Refusal> {
-        let are_led = |image: &ClusterImage| {
-            let topics = all
-                .iter()
-                .filter_map(|one| first.queues.get(&one.queue)?.topics.first());
-            let mut known = topics.filter_map(|topic| image.topic(topic.id));
-            known.all(|topic| {
-                topic
-                    .partitions
-                    .iter()
-                    .any(|partition| partition.leader.is_some())
-            })
+    /// Fails before any copy is made if a topic stays without a leader or enough replicas.
+    /// Otherwise each retry would give the other queues one more duplicate.
+    async fn await_leaders(&self, topic: &SnsTopic, all: &[Arc<Subscription>]) -> Result<(), Refusal> {
+        let stuck = |image: &ClusterImage| {
+            let is_stuck = |id: &QueueId| {
+                let own = topic
+                    .image
+                    .queues
+                    .get(id)
+                    .and_then(|queue| image.topic(queue.topics.first()?.id));
+                own.is_some_and(|own| {
+                    own.partitions.iter().all(|one| {
+                        let needed = own.configs.min_insync_replicas(one.replicas.len() as u32);
+                        one.leader.is_none() || (one.isr.len() as u32) < needed
+                    })
+                })
+            };
+            all.iter().map(|one| one.queue).find(is_stuck)
         };
-        if are_led(&self.context().metadata.image()) {
+        let Some(queue) = stuck(&self.context().metadata.image()) else {
             return Ok(());
-        }
+        };
         let mut images = self.context().metadata.subscribe();
-        if let Ok(Ok(_)) = timeout(ELECTION_WAIT, images.wait_for(|image| are_led(image))).await {
+        if let Ok(Ok(_)) = timeout(ELECTION_WAIT, images.wait_for(|image| stuck(image).is_none())).await {
             return Ok(());
         }
-        Err(
-            Refusal::new(ErrorCode::LeaderNotAvailable, "a subscribed queue has no leader")
-                .with_advice("retry, and check the cluster's health"),
-        )
+        let text = "a subscribed queue has no leader, or too few replicas in sync";
+        self.warn(topic, queue, &text);
+        Err(Refusal::new(ErrorCode::LeaderNotAvailable, text)
+            .with_advice("retry, and check the cluster's health"))
     }
 
     fn warn(&self, topic: &SnsTopic, queue: QueueId, cause: &dyn Display) {
-        let mut last = self.context().last_refusal.lock();
+        let (mut warned, now) = (self.context().warned_queues.lock(), Instant::now());
+        warned.retain(|_, at| now.duration_since(*at) < LOG_INTERVAL);
         if let Some(queue) = topic.image.queues.get(&queue)
-            && last.is_none_or(|at| at.elapsed() >= LOG_INTERVAL)
+            && warned.len() < MAX_LOGGED_QUEUES
+            && !warned.contains_key(&queue.id)
         {
-            *last = Some(Instant::now());
+            warned.insert(queue.id, now);
             tracing::warn!(topic = %topic.name, queue = %queue.name, %cause, "a subscription of an SNS topic has a problem");
         }
     }
