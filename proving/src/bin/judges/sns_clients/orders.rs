@@ -56,7 +56,7 @@ pub(super) async fn run(mut program: Command, admin: &Admin, shipping: Shipment)
     let feed = async {
         // This fails only if the program has ended, and its own error says more.
         let _ = input.write_all(text.as_bytes()).await;
-        std::future::pending().await;
+        std::future::pending::<()>().await;
     };
     let story = async {
         script.read(output).await?;
