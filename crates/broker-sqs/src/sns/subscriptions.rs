@@ -41,6 +41,9 @@ pub(super) async fn create(
         {
             old.redrive.clone_from(&new.redrive);
         }
+        if let Some(old) = old.as_mut().filter(|old| old.filter.is_none()) {
+            old.scope = new.scope;
+        }
         match &old {
             // Frameworks look for AWS's words, and then set the attributes.
             Some(old) if !are_alike(old, &new) => {
