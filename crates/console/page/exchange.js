@@ -110,7 +110,11 @@ export const exchange = (page, name) => {
       test.draw(trial, isSns(described)),
       h('h2', {}, isSns(described) ? 'Subscriptions' : 'Bindings'),
       list.draw(rows(bound), bound.next),
-      h('div', { class: 'bar' }, !isSns(described) && page.may('read', 'topic') && bindButton(page, { source: name })),
+      h(
+        'div',
+        { class: 'bar' },
+        !isSns(described) && page.may('read', 'topic') && bindButton(page, { source: name }),
+      ),
     ],
   };
 };
