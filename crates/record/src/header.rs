@@ -65,6 +65,15 @@ impl Attributes {
         self.0 & Self::LOG_APPEND_TIME != 0
     }
 
+    pub(crate) const fn with_log_append_time(self) -> Self {
+        Self(self.0 | Self::LOG_APPEND_TIME)
+    }
+
+    /// Returns the codec and the type of the timestamps, without any other flag.
+    pub(crate) const fn plain(self) -> Self {
+        Self(self.0 & (Self::COMPRESSION | Self::LOG_APPEND_TIME))
+    }
+
     /// Whether the batch belongs to a transaction.
     pub const fn is_transactional(self) -> bool {
         self.0 & Self::TRANSACTIONAL != 0

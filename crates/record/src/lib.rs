@@ -47,6 +47,7 @@
 //! | `origin` | the header that only a broker's dead letters may have |
 //! | `schema_frame` | the bytes by which a key or value names its schema |
 //! | `compact` | removal of records from a batch |
+//! | `copy` | the batches of a mirror |
 //! | `split` | splitting of concatenated batches |
 //! | `builder` | building a batch |
 //! | `iter`, `varint` | reading records |
@@ -57,6 +58,7 @@ mod builder;
 mod compact;
 mod compress;
 mod compression;
+mod copy;
 mod error;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzz;

@@ -63,6 +63,18 @@ impl Batch {
         self.with_header(header)
     }
 
+    /// Gives all records this time, in milliseconds since 1970. The base timestamp stays, because
+    /// it may hold the expiry of message ids.
+    #[must_use]
+    pub fn with_append_time(self, now_ms: i64) -> Self {
+        let header = BatchHeader {
+            attributes: self.header().attributes.with_log_append_time(),
+            max_timestamp_ms: now_ms,
+            ..*self.header()
+        };
+        self.with_header(header)
+    }
+
     pub(crate) fn with_header(self, header: BatchHeader) -> Self {
         let mut bytes = writable(self.into_bytes());
         let header = seal(&mut bytes, header);

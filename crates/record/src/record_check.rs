@@ -50,6 +50,7 @@ pub struct RecordCheck {
     /// The largest timestamp so far.
     max_timestamp_ms: i64,
     needs_keys: bool,
+    allows_holes: bool,
     /// Indices of the records that lack a required key.
     keyless: Vec<u32>,
     claims_origin: bool,
@@ -119,6 +120,7 @@ impl RecordCheck {
             cursor: Cursor::new(header),
             max_timestamp_ms: NO_TIMESTAMP,
             needs_keys: false,
+            allows_holes: false,
             keyless: Vec::new(),
             claims_origin: false,
             source,
@@ -134,6 +136,15 @@ impl RecordCheck {
         }
     }
 
+    /// Takes any offsets that rise, as those of a batch from [`Batch::from_mirror`] do.
+    #[must_use]
+    pub fn allowing_holes(self) -> Self {
+        Self {
+            allows_holes: true,
+            ..self
+        }
+    }
+
     /// Checks about `budget_bytes` of uncompressed records, but at least one record or one
     /// decompressed chunk.
     pub fn step(&mut self, budget_bytes: usize) -> Result<CheckProgress, ProducedError> {
@@ -141,6 +152,7 @@ impl RecordCheck {
             cursor: &mut self.cursor,
             max_timestamp_ms: &mut self.max_timestamp_ms,
             needs_keys: self.needs_keys,
+            allows_holes: self.allows_holes,
             keyless: &mut self.keyless,
             claims_origin: &mut self.claims_origin,
         };
@@ -197,6 +209,7 @@ struct Walk<'a> {
     cursor: &'a mut Cursor,
     max_timestamp_ms: &'a mut i64,
     needs_keys: bool,
+    allows_holes: bool,
     keyless: &'a mut Vec<u32>,
     claims_origin: &'a mut bool,
 }
@@ -214,7 +227,7 @@ impl Walk<'_> {
         let (index, timestamp_ms) = (self.cursor.index() - 1, record.timestamp_ms);
         // A produced batch must start at offset 0 and have no gaps. The cursor itself allows gaps,
         // because compaction leaves them.
-        if record.offset.0 != u64::from(index) {
+        if record.offset.0 != u64::from(index) && !self.allows_holes {
             let delta = record.offset.0 as i32;
             return Err(RecordError::OffsetDelta { index, delta });
         }
