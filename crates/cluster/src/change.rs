@@ -15,6 +15,7 @@ use crate::bucket::state::BucketImage;
 use crate::configs::TopicConfigs;
 use crate::ids::{Deletion, FeatureLevel, MetadataIndex};
 use crate::lineage::Lineage;
+use crate::mirror::Mirrors;
 use crate::queue::QueueImage;
 use crate::routing;
 use crate::schemas::SchemaChange;
@@ -76,6 +77,7 @@ pub enum Change {
     QueueDeleted(QueueId),
     /// The move rate was set, or reset to its default.
     MoveRate(Option<u64>),
+    Mirrors(Mirrors),
     /// Sets or removes a partition's archive.
     Archive {
         partition: TopicIdPartition,

@@ -14,6 +14,7 @@ use crate::broker::DiskPace;
 use crate::bucket::commands::BucketCommand;
 use crate::ids::{BrokerIncarnation, FeatureLevel, Listener, MetadataIndex};
 use crate::lineage::LogReport;
+use crate::mirror::Report;
 pub use crate::new_topic::CreateTopic;
 use crate::queue::{EndStep, MoveTask, QueueOwner};
 use crate::routing::{AlterRouting, QueueDeclaration};
@@ -80,6 +81,7 @@ pub enum Command {
     MovePartitions(PartitionMoves),
     /// Sets the bytes per second that each broker may copy for moves. `None` is the default.
     SetMoveRate(Option<u64>),
+    AlterMirror(Box<AlterMirror>),
     /// Changes the archives of a broker's partitions.
     AlterArchives(AlterArchives),
     /// Takes a step of a restore point, or changes the cluster's claim to its bucket.
@@ -310,4 +312,37 @@ pub struct ExtrasChange {
     pub move_task: Option<Box<MoveTask>>,
     /// The caller. It becomes the owner if the command sets a dead-letter topic or exchange.
     pub owner: Option<Box<QueueOwner>>,
+}
+
+/// See [`crate::mirror`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AlterMirror {
+    pub name: String,
+    /// The proposer's clock, in milliseconds since 1970.
+    pub now_ms: i64,
+    pub edit: MirrorEdit,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum MirrorEdit {
+    /// Begins a run that copies from the cluster with this id.
+    Begin(String),
+    /// Creates a topic that only the mirror may write to.
+    CreateTopic {
+        epoch: u64,
+        topic: CreateTopic,
+        source_id: TopicId,
+    },
+    Report {
+        epoch: u64,
+        report: Report,
+    },
+    /// Asks the running mirror to report when these topics stand still at the source.
+    Watch(Vec<TopicId>),
+    /// Makes the watched topics ordinary ones, if the mirror has reported that they stand still, or
+    /// else if `is_forced`.
+    Promote {
+        watch_number: u64,
+        is_forced: bool,
+    },
 }

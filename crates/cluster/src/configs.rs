@@ -1,28 +1,30 @@
 //! Topic configs by Kafka's names: their typed values, and the rules between them.
 //!
 //! Kafka applications set any config that a Kafka broker accepts. So all of those are accepted,
-//! stored and shown, and configs without effect here are reported as such. A config is refused only
-//! if it would change the meaning of stored records, such as
-//! `message.timestamp.type=LogAppendTime`.
+//! stored and shown, and configs without effect here are reported as such.
 
 use std::collections::BTreeMap;
 use std::str::FromStr;
+use std::sync::Arc;
 use std::time::Duration;
 
 pub use tidelog_types::setting::topic::*;
 use tidelog_types::{ErrorCode, RecordPart, Refusal, SchemaValidation};
 
+pub use self::mirrored::MirrorMark;
 pub(crate) use self::values::FILE_CONFIGS;
 pub use self::values::{WITHOUT_EFFECT, with_lowercase_flags};
 use self::values::{check_name, invalid, quoted, validate};
 use crate::ids::FeatureLevel;
 
 pub mod bucket;
+mod mirrored;
 mod values;
 
 /// Values of `cleanup.policy`, which decides what happens to old records.
 const DELETE: &str = "delete";
 const COMPACT: &str = "compact";
+pub(crate) const LOG_APPEND_TIME: &str = "LogAppendTime";
 /// First feature level that accepts every config that Kafka's brokers accept.
 const ALL_CONFIGS_LEVEL: FeatureLevel = FeatureLevel(3);
 /// The feature level from which a topic records whether a user set its `retention.ms`.
@@ -79,6 +81,8 @@ pub struct TopicConfigs {
     /// count as the default of new topics.
     is_retention_chosen: bool,
     was_held: bool,
+    /// It is not in `set`, because Kafka's AlterConfigs would remove it by omission.
+    mirror: Option<Arc<MirrorMark>>,
     produce: ProduceConfigs,
 }
 
@@ -90,6 +94,7 @@ struct ProduceConfigs {
     key_validation: SchemaValidation,
     value_validation: SchemaValidation,
     is_compacted: bool,
+    has_append_time: bool,
 }
 
 /// The effective value of a config for a topic.
@@ -228,7 +233,8 @@ impl TopicConfigs {
             changed = changed.with_default_retention();
         }
         let is_chosen = set.contains_key(RETENTION_MS) || (self.is_retention_chosen && !removes_retention);
-        Ok(Self::validated(changed.set, false, level)?.with_chosen_retention(is_chosen && records_choice))
+        let changed = Self::validated(changed.set, false, level)?.with_mirror(self.mirror.clone());
+        Ok(changed.with_chosen_retention(is_chosen && records_choice))
     }
 
     /// Refuses a `min.insync.replicas` override above the replication factor, which no `acks=all`
@@ -253,6 +259,7 @@ impl TopicConfigs {
             set,
             is_retention_chosen: false,
             was_held: false,
+            mirror: None,
             produce: ProduceConfigs::default(),
         };
         configs.produce = ProduceConfigs {
@@ -261,6 +268,7 @@ impl TopicConfigs {
             key_validation: configs.value(KEY_SCHEMA_VALIDATION),
             value_validation: configs.value(VALUE_SCHEMA_VALIDATION),
             is_compacted: configs.cleans_up_by(COMPACT),
+            has_append_time: configs.text(MESSAGE_TIMESTAMP_TYPE) == LOG_APPEND_TIME,
         };
         configs
     }
@@ -282,6 +290,28 @@ impl TopicConfigs {
     /// this.
     pub const fn was_held(&self) -> bool {
         self.was_held
+    }
+
+    #[must_use]
+    pub fn with_mirror(mut self, mirror: Option<Arc<MirrorMark>>) -> Self {
+        self.mirror = mirror;
+        self
+    }
+
+    /// Returns the mark of a topic that a mirror has created, even if it is promoted.
+    pub const fn mirror_mark(&self) -> Option<&Arc<MirrorMark>> {
+        self.mirror.as_ref()
+    }
+
+    /// Returns the name of the mirror that alone may write to the topic.
+    pub fn mirror(&self) -> Option<&str> {
+        let mark = self.mirror.as_ref().filter(|mark| !mark.is_promoted);
+        mark.map(|mark| mark.mirror.as_str())
+    }
+
+    /// True if a leader gives each record its own time.
+    pub const fn has_append_time(&self) -> bool {
+        self.produce.has_append_time
     }
 
     /// True if a user is known to have set `retention.ms`.
@@ -316,9 +346,10 @@ impl TopicConfigs {
     }
 
     /// Like [`Self::retention_ms`], but at least the window of message ids, because a new leader
-    /// reads those from the log.
+    /// reads those from the log. A mirrored topic loses only what its source does.
     pub fn kept_ms(&self) -> Option<i64> {
         self.retention_ms()
+            .filter(|_| self.mirror().is_none())
             .map(|ms| ms.max(self.produce.message_id_window_ms))
     }
 
@@ -339,7 +370,9 @@ impl TopicConfigs {
     /// Size of a partition's log above which its oldest records are deleted, in bytes. `None` means
     /// unlimited, as when the config is unset or the policy lacks `delete`.
     pub fn retention_bytes(&self) -> Option<u64> {
-        let limit = self.limit(RETENTION_BYTES).filter(|_| self.expires());
+        let limit = self
+            .limit(RETENTION_BYTES)
+            .filter(|_| self.expires() && self.mirror().is_none());
         limit.map(i64::unsigned_abs)
     }
 

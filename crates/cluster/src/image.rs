@@ -13,8 +13,8 @@ use tidelog_types::archive::Archive;
 use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::sickness::Sickness;
 use tidelog_types::{
-    BrokerId, ClusterId, DirectoryId, GroupId, PartitionIndex, PartitionRegistration, ProducerId, QueueId,
-    TopicId, TopicIdPartition, TopicName, UserName,
+    BrokerId, ClusterId, DirectoryId, ErrorCode, GroupId, PartitionIndex, PartitionRegistration, ProducerId,
+    QueueId, Refusal, TopicId, TopicIdPartition, TopicName, UserName,
 };
 
 pub use self::delta::ImageDelta;
@@ -27,6 +27,7 @@ use crate::ids::{BrokerIncarnation, FeatureLevel};
 pub use crate::ids::{Deletion, MetadataIndex};
 use crate::lineage::Lineage;
 use crate::maps::{OrdMap, OrdSet, set_member};
+use crate::mirror::Mirrors;
 use crate::queue::QueueImage;
 use crate::routing::{ConsumerId, ConsumerState, RoutingImage};
 use crate::schemas::SchemaImage;
@@ -59,6 +60,7 @@ pub struct ClusterImage {
     pub routing: Arc<RoutingImage>,
     /// Bytes per second that each broker may copy for moves, unless it is the default.
     pub move_rate: Option<u64>,
+    pub mirrors: Mirrors,
     pub bucket: Arc<BucketImage>,
     archives: OrdMap<TopicIdPartition, Archive>,
     pub queues: OrdMap<QueueId, Arc<QueueImage>>,
@@ -113,6 +115,13 @@ impl TopicImage {
         self.configs.is_compacted() && !self.is_internal
     }
 
+    /// Refuses something that only its mirror may do to a mirrored topic.
+    pub fn check_unmirrored(&self) -> Result<(), Refusal> {
+        self.configs
+            .mirror()
+            .map_or(Ok(()), |_| Err(mirrored(self.name.as_str())))
+    }
+
     /// Returns the change that recreates this topic, without its partitions.
     pub(crate) fn to_change(&self) -> Change {
         Change::Topic {
@@ -138,7 +147,20 @@ impl TopicImage {
     }
 }
 
+/// Returns the refusal of a write to a mirrored topic.
+pub fn mirrored(topic: &str) -> Refusal {
+    let text = format!("topic {topic} is a mirror's copy, which nothing else may change");
+    Refusal::new(ErrorCode::PolicyViolation, text)
+        .with_advice("write to the source cluster, or first run `tidelog mirror promote`")
+}
+
 impl ClusterImage {
+    /// Returns the topics that only this mirror may write to.
+    pub fn mirrored_topics<'a>(&'a self, mirror: &'a str) -> impl Iterator<Item = &'a Arc<TopicImage>> {
+        self.topics()
+            .filter(move |topic| topic.configs.mirror() == Some(mirror))
+    }
+
     /// Returns the topic with this id, unless it is deleted.
     pub fn topic(&self, id: TopicId) -> Option<&Arc<TopicImage>> {
         self.topics.get(&id)
@@ -456,6 +478,7 @@ impl ClusterImage {
                     None => self.archives.remove(&partition),
                 };
             }
+            Change::Mirrors(mirrors) => self.mirrors = Arc::clone(mirrors),
             Change::MoveRate(rate) => self.move_rate = *rate,
             Change::BrokerRemoved { broker, directory } => {
                 self.brokers.remove(broker);
@@ -557,6 +580,7 @@ impl ClusterImage {
         changes.extend(self.security.entries().map(Change::SecuritySet));
         changes.extend(self.queues.values().cloned().map(Change::Queue));
         changes.extend(self.move_rate.map(|rate| Change::MoveRate(Some(rate))));
+        changes.extend((!self.mirrors.is_empty()).then(|| Change::Mirrors(Arc::clone(&self.mirrors))));
         if *self.bucket != BucketImage::default() {
             changes.push(Change::Bucket(Arc::clone(&self.bucket)));
         }

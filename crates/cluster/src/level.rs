@@ -22,8 +22,8 @@ use crate::broker::DiskPace;
 use crate::bucket::BucketCommand;
 use crate::command::{AddPartitions, AlterTopicConfigs, Command, CreateTopic};
 use crate::configs::{
-    CLEANUP_POLICY, COMPRESSION_TYPE, FILE_CONFIGS, RETENTION_BYTES, RETENTION_MS, SETTINGS, UNLIMITED,
-    is_known,
+    CLEANUP_POLICY, COMPRESSION_TYPE, FILE_CONFIGS, LOG_APPEND_TIME, MESSAGE_TIMESTAMP_TYPE, RETENTION_BYTES,
+    RETENTION_MS, SETTINGS, UNLIMITED, is_known,
 };
 pub use crate::ids::FeatureLevel;
 use crate::image::ClusterImage;
@@ -234,6 +234,7 @@ fn required_level(command: &Command) -> Option<(FeatureLevel, String)> {
         Command::CreateTopic(create) if create.name.as_str() == TopicName::TRANSACTION_STATE => {
             return Some((FOURTH, "a transaction".to_owned()));
         }
+        Command::AlterMirror(_) => return Some((SIXTH, "a mirror".to_owned())),
         Command::EndQueues(_) => return Some((SIXTH, "a queue that outlasts its deletion".to_owned())),
         Command::AlterRouting(alter) if alter.edits.iter().any(|one| one.subscriber.is_some()) => {
             return Some((SIXTH, "a binding that a deny stops".to_owned()));
@@ -367,6 +368,7 @@ fn level_of_config(name: &str, value: &str) -> FeatureLevel {
         CLEANUP_POLICY if value.contains("compact") => SECOND,
         RETENTION_MS | RETENTION_BYTES if value != UNLIMITED => SECOND,
         COMPRESSION_TYPE if value != "producer" => THIRD,
+        MESSAGE_TIMESTAMP_TYPE if value == LOG_APPEND_TIME => SIXTH,
         _ => level_of_name(name),
     }
 }

@@ -77,6 +77,7 @@ pub mod inbound_monitor;
 pub mod level;
 pub mod lineage;
 pub mod maps;
+pub mod mirror;
 pub mod moves;
 mod new_topic;
 pub mod outcome;

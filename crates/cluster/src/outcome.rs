@@ -8,6 +8,7 @@ use tidelog_types::{
 
 use crate::archives::commands::ArchivesOutcome;
 use crate::image::MetadataIndex;
+use crate::mirror::Mirror;
 use crate::schemas::SchemaResult;
 
 /// The result of a committed and applied command. Every broker computes the same result, whether
@@ -106,6 +107,8 @@ pub enum CommandOutput {
     },
     /// The move rate is as requested.
     MoveRateSet,
+    /// The mirror after the change.
+    MirrorAltered(Box<Mirror>),
     ArchivesAltered(ArchivesOutcome),
     BucketChanged,
     /// A broker's deleted replicas are no longer listed.

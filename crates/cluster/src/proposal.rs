@@ -13,10 +13,12 @@ use tidelog_types::{
 use crate::archives::commands::{AlterArchives, ArchivesOutcome};
 use crate::bucket::commands::BucketCommand;
 use crate::command::{
-    AddPartitions, AlterPartition, AlterQueue, AlterSecurity, AlterTopicConfigs, Command, CreateQueue,
-    CreateTopic, DeleteTopic, InitCluster, PartitionMoves, RegisterBroker, RestoreTopic, RetireBroker,
+    AddPartitions, AlterMirror, AlterPartition, AlterQueue, AlterSecurity, AlterTopicConfigs, Command,
+    CreateQueue, CreateTopic, DeleteTopic, InitCluster, PartitionMoves, RegisterBroker, RestoreTopic,
+    RetireBroker,
 };
 use crate::ids::{BrokerIncarnation, FeatureLevel};
+use crate::mirror::Mirror;
 use crate::outcome::{CommandOutput, Outcome};
 use crate::queue::EndStep;
 use crate::routing::AlterRouting;
@@ -126,6 +128,8 @@ proposals! {
     alter_archives(AlterArchives) -> ArchivesOutcome = AlterArchives, CommandOutput::ArchivesAltered(outcome) => outcome;
     /// Proposes [`Command::Bucket`].
     alter_bucket(BucketCommand) -> () = Bucket, CommandOutput::BucketChanged => ();
+    /// Proposes [`Command::AlterMirror`].
+    alter_mirror(Box<AlterMirror>) -> Mirror = AlterMirror, CommandOutput::MirrorAltered(mirror) => *mirror;
     /// Proposes [`Command::SetMoveRate`].
     set_move_rate(Option<u64>) -> () = SetMoveRate, CommandOutput::MoveRateSet => ();
     /// Proposes [`Command::RetireBroker`].

@@ -80,6 +80,7 @@ fn sole_proposer(command: &Command) -> Option<AllowedProposer> {
         | Command::EndQueues(_)
         | Command::MovePartitions(_)
         | Command::SetMoveRate(_)
+        | Command::AlterMirror(_)
         | Command::RetireBroker(_)
         | Command::SetVoters(_)
         | Command::AlterSchemas(_)

@@ -36,6 +36,7 @@ pub enum FindingKind {
     QueueWithoutWorkers,
     QueuesNotChecked,
     QuotaReached,
+    MirrorBehind,
     SignOnFails,
     SignOnUnsafe,
     TransactionHangs,

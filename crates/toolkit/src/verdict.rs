@@ -204,6 +204,11 @@ fn as_warning(id: u32, Trouble { kind, message }: &Trouble) -> HealthFinding {
             "refuses the writes of a user",
             message.advice(),
         ),
+        TroubleKind::MirrorBehind => (
+            FindingKind::MirrorBehind,
+            "reports that a mirror is behind",
+            message.advice(),
+        ),
         TroubleKind::NoClusterTime | TroubleKind::ClockWrong => (
             FindingKind::ClocksDisagree,
             "disagrees with other brokers about the time",

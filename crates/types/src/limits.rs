@@ -41,3 +41,5 @@ pub const MAX_COMMIT_METADATA_BYTES: usize = 256 * 1024;
 pub const COORDINATOR_BYTES: usize = 16 * 1024 * 1024;
 /// Time that a queue's worker has to resume a broken stream before its messages are released.
 pub const RESUME_WINDOW: Duration = Duration::from_secs(5);
+/// Time without a report after which a mirror counts as dead, in milliseconds.
+pub const MIRROR_SILENCE_MS: i64 = 30_000;

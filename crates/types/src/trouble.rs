@@ -32,6 +32,8 @@ pub enum TroubleKind {
     NoClusterTime,
     /// The broker's clock is out of step with the others. This is only a warning.
     ClockWrong,
+    /// A mirror is silent, or reports a problem. This is only a warning.
+    MirrorBehind,
     /// A cause that only a newer version knows.
     Unknown,
 }

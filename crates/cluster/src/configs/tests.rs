@@ -63,7 +63,7 @@ fn unknown_invalid_or_unsupported_config_is_refused() {
         ("retention.ms", "a week"),
         ("retention.ms", "9223372036854775808"),
         ("retention.bytes", "10 GB"),
-        ("message.timestamp.type", "LogAppendTime"),
+        ("message.timestamp.type", "Now"),
         ("segment.bytes", "large"),
         ("min.compaction.lag.ms", "-1"),
         ("max.compaction.lag.ms", "0"),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_types::setting::topic::{COMPRESSION_TYPE, MESSAGE_TIMESTAMP_TYPE, SETTINGS};
+use tidelog_types::setting::topic::{COMPRESSION_TYPE, SETTINGS};
 use tidelog_types::{ErrorCode, Refusal};
 
 use super::is_known;
@@ -69,7 +69,6 @@ pub fn with_lowercase_flags(mut configs: BTreeMap<String, String>) -> BTreeMap<S
 pub(super) fn validate(key: &str, value: &str, all: bool) -> Result<(), Refusal> {
     let without_effect = WITHOUT_EFFECT.iter().find(|(name, _)| *name == key);
     match (key, SETTINGS.get(key)) {
-        (MESSAGE_TIMESTAMP_TYPE, _) => default_only(key, value, "timestamping at log append time"),
         (COMPRESSION_TYPE, _) if !all => default_only(key, value, "broker-side compression"),
         (_, Some(setting)) => setting.kind.check(value).map_err(|allowed| {
             let unit = match key.rsplit('.').next() {

@@ -4,6 +4,7 @@
 mod brokers;
 mod deletion;
 mod ending;
+mod mirrors;
 mod moves;
 mod partitions;
 mod queues;
@@ -17,6 +18,7 @@ mod topics;
 mod tests;
 
 pub(crate) use deletion::MAX_PURGED_AT_ONCE;
+pub use mirrors::running as running_mirror;
 pub use queues::queue_exists;
 pub use routing::{EditEffect, check_edit};
 pub use security::{no_such_user, user_exists};
@@ -105,6 +107,7 @@ fn decide_command(image: &ClusterImage, index: MetadataIndex, command: &Command)
         Command::AlterRouting(alter) => routing::alter(image, index, alter),
         Command::ExpireQueues(marks) => Ok(routing::expire(image, index, marks)),
         Command::MovePartitions(targets) => moves::start(image, targets),
+        Command::AlterMirror(alter) => mirrors::alter(image, alter),
         Command::SetMoveRate(rate) => moves::set_rate(image, *rate),
         Command::ForgetRemoved { broker, through } => Ok(moves::forget(image, *broker, *through)),
         Command::RetireBroker(retire) => retirement::retire(image, retire.broker, retire.retiring),

@@ -16,7 +16,7 @@ use tidelog_types::{BrokerEpoch, LeaderEpoch, PartitionEpoch, PartitionIndex, To
 
 use super::schemas;
 use super::sickness::{sickness_from, sickness_to};
-use super::{DecodeError, archives, broker_id, bucket, moves, queue, routing, security, topic, uuid};
+use super::{DecodeError, archives, broker_id, bucket, mirror, moves, queue, routing, security, topic, uuid};
 
 /// Encodes a command as the payload of a log entry.
 pub(crate) fn to_bytes(command: &Command) -> Vec<u8> {
@@ -100,6 +100,7 @@ pub(crate) fn to_message(command: &Command) -> pb::ClusterCommand {
         Command::DeleteQueue(id) => Kind::DeleteQueue(bytes(id.as_bytes())),
         Command::EndQueues(steps) => Kind::EndQueues(queue::steps_to(steps)),
         Command::MovePartitions(targets) => Kind::MovePartitions(moves::command_to(targets)),
+        Command::AlterMirror(alter) => Kind::AlterMirror(mirror::command_to(alter)),
         &Command::SetMoveRate(bytes_per_second) => Kind::SetMoveRate(pb::MoveRate { bytes_per_second }),
         Command::ForgetRemoved { broker, through } => Kind::ForgetRemoved(pb::ForgetRemovedCommand {
             broker_id: broker.get(),
@@ -206,6 +207,7 @@ pub(crate) fn from_message(message: pb::ClusterCommand) -> Result<Command, Decod
         Kind::EndQueues(steps) => Command::EndQueues(queue::steps_from(&steps)?),
         Kind::DeleteQueue(id) => Command::DeleteQueue(uuid!(QueueId, id, "queue id")?),
         Kind::MovePartitions(command) => Command::MovePartitions(moves::command_from(command)?),
+        Kind::AlterMirror(alter) => Command::AlterMirror(mirror::command_from(alter)?),
         Kind::SetMoveRate(rate) => Command::SetMoveRate(rate.bytes_per_second),
         Kind::ForgetRemoved(forget) => Command::ForgetRemoved {
             broker: broker_id(forget.broker_id)?,

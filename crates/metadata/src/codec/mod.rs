@@ -9,6 +9,7 @@ mod arguments;
 mod bucket;
 pub(crate) mod command;
 mod lineage;
+mod mirror;
 mod moves;
 pub(crate) mod outcome;
 mod queue;

@@ -17,7 +17,7 @@ use uuid::Uuid;
 
 use super::command::bytes;
 use super::record::{partition_from, partition_to};
-use super::{DecodeError, archives, moves, uuid};
+use super::{DecodeError, archives, mirror, moves, uuid};
 
 /// A placeholder: the proposer knows which partition it altered.
 const UNNAMED: TopicIdPartition = TopicIdPartition {
@@ -79,6 +79,7 @@ pub(crate) fn to_message(outcome: Outcome) -> pb::CommandOutcome {
             Kind::ArchivesAltered(archives::encode_outcome(outcome))
         }
         Ok(CommandOutput::BucketChanged) => Kind::BucketChanged(Done {}),
+        Ok(CommandOutput::MirrorAltered(own)) => Kind::MirrorAltered(mirror::one_to(&own)),
         Ok(CommandOutput::MoveRateSet) => Kind::MoveRateSet(Done {}),
         Ok(CommandOutput::RemovedForgotten) => Kind::RemovedForgotten(Done {}),
         Ok(CommandOutput::BrokersChanged) => Kind::BrokersChanged(Done {}),
@@ -155,6 +156,7 @@ pub(crate) fn from_message(message: pb::CommandOutcome) -> Result<Outcome, Decod
             Ok(CommandOutput::ArchivesAltered(archives::decode_outcome(outcome)))
         }
         Kind::BucketChanged(Done {}) => Ok(CommandOutput::BucketChanged),
+        Kind::MirrorAltered(own) => Ok(CommandOutput::MirrorAltered(Box::new(mirror::one_from(own)?))),
         Kind::MoveRateSet(Done {}) => Ok(CommandOutput::MoveRateSet),
         Kind::RemovedForgotten(Done {}) => Ok(CommandOutput::RemovedForgotten),
         Kind::BrokersChanged(Done {}) => Ok(CommandOutput::BrokersChanged),

@@ -18,7 +18,7 @@ use super::command::{bytes, disk_from, disk_to, level_from, listeners_from, list
 use super::sickness::{sickness_from, sickness_to};
 use super::topic::creator_from;
 use super::{
-    DecodeError, broker_id, broker_ids, broker_numbers, moves, optional_broker, queue, security, uuid,
+    DecodeError, broker_id, broker_ids, broker_numbers, mirror, moves, optional_broker, queue, security, uuid,
 };
 use super::{archives, bucket, lineage, routing, schemas};
 
@@ -54,6 +54,7 @@ pub(crate) fn to_message(change: &Change) -> pb::ClusterRecord {
             configs: configs.overrides().clone(),
             retention_chosen: configs.is_retention_chosen(),
             was_held: configs.was_held(),
+            mirror: configs.mirror_mark().map(mirror::mark_to),
             creator: creator.as_ref().map(ToString::to_string),
             deletion: deletion.map(|deletion| pb::TopicDeletion {
                 deleted_ms: deletion.deleted_ms,
@@ -83,6 +84,7 @@ pub(crate) fn to_message(change: &Change) -> pb::ClusterRecord {
         } => Record::Partition(partition_to(*partition, registration)),
         Change::NextProducerId(id) => Record::NextProducerId(id.0),
         Change::SecuritySet(entry) => Record::Security(security::entry_to(entry)),
+        Change::Mirrors(mirrors) => Record::Mirrors(mirror::record_to(mirrors)),
         &Change::MoveRate(bytes_per_second) => Record::MoveRate(pb::MoveRate { bytes_per_second }),
         Change::BrokerRemoved { broker, directory } => Record::RemovedBroker(pb::RemovedBrokerRecord {
             broker_id: broker.get(),
@@ -156,6 +158,7 @@ pub(crate) fn check(changes: &[Change]) -> Result<(), DecodeError> {
             | Change::NextProducerId(_)
             | Change::SecuritySet(_)
             | Change::MoveRate(_)
+            | Change::Mirrors(_)
             | Change::Bucket(_)
             | Change::Archive { .. }
             | Change::BrokerRemoved { .. }
@@ -180,7 +183,8 @@ pub(crate) fn from_message(message: pb::ClusterRecord) -> Result<StoredRecord, D
                 name: topic.name.parse().map_err(|_| DecodeError::Field("topic name"))?,
                 configs: TopicConfigs::trusted(topic.configs)
                     .with_chosen_retention(topic.retention_chosen)
-                    .with_former_hold(topic.was_held),
+                    .with_former_hold(topic.was_held)
+                    .with_mirror(topic.mirror.map(mirror::mark_from).transpose()?),
                 deletion: topic.deletion.map(|deletion| Deletion {
                     deleted_ms: deletion.deleted_ms,
                     purge_ms: deletion.purge_ms,
@@ -211,6 +215,7 @@ pub(crate) fn from_message(message: pb::ClusterRecord) -> Result<StoredRecord, D
                     archive: Some(archive),
                 }
             }
+            Record::Mirrors(mirrors) => Change::Mirrors(mirror::record_from(mirrors)?),
             Record::MoveRate(rate) => Change::MoveRate(rate.bytes_per_second),
             Record::RemovedBroker(removed) => Change::BrokerRemoved {
                 broker: broker_id(removed.broker_id)?,

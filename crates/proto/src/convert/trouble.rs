@@ -16,6 +16,7 @@ impl From<Trouble> for v1::Trouble {
             TroubleKind::RecordsLost => v1::TroubleKind::RecordsLost,
             TroubleKind::QuotaReached => v1::TroubleKind::QuotaReached,
             TroubleKind::NoClusterTime => v1::TroubleKind::NoClusterTime,
+            TroubleKind::MirrorBehind => v1::TroubleKind::MirrorBehind,
             TroubleKind::ClockWrong => v1::TroubleKind::ClockWrong,
             TroubleKind::Unknown => v1::TroubleKind::Unspecified,
         };
@@ -38,6 +39,7 @@ impl From<&v1::Trouble> for Trouble {
             v1::TroubleKind::RecordsLost => TroubleKind::RecordsLost,
             v1::TroubleKind::QuotaReached => TroubleKind::QuotaReached,
             v1::TroubleKind::NoClusterTime => TroubleKind::NoClusterTime,
+            v1::TroubleKind::MirrorBehind => TroubleKind::MirrorBehind,
             v1::TroubleKind::ClockWrong => TroubleKind::ClockWrong,
             v1::TroubleKind::Unspecified => TroubleKind::Unknown,
         };
@@ -64,7 +66,7 @@ impl v1::DescribeBrokerResponse {
 mod tests {
     use super::*;
 
-    const KINDS: [TroubleKind; 10] = [
+    const KINDS: [TroubleKind; 11] = [
         TroubleKind::DiskFull,
         TroubleKind::DamagedData,
         TroubleKind::MessageIdsFull,
@@ -74,6 +76,7 @@ mod tests {
         TroubleKind::QuotaReached,
         TroubleKind::NoClusterTime,
         TroubleKind::ClockWrong,
+        TroubleKind::MirrorBehind,
         TroubleKind::Unknown,
     ];
 

@@ -49,8 +49,8 @@ settings! {
         meaning: "Time in which a repeated message id is left out. 0 is off.",
     }
     MESSAGE_TIMESTAMP_TYPE = "message.timestamp.type" {
-        level: 1, kind: Kind::Text, default: "CreateTime",
-        meaning: "Records keep the time that their producer gave them.",
+        level: 1, kind: Kind::OneOf(&["CreateTime", "LogAppendTime"]), default: "CreateTime",
+        meaning: "With LogAppendTime, the leader's time replaces the one that a producer gave a record.",
     }
     MIN_CLEANABLE_DIRTY_RATIO = "min.cleanable.dirty.ratio" {
         level: 2, kind: Kind::Ratio, default: "0.5",
