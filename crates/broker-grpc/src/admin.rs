@@ -3,6 +3,7 @@
 mod bucket;
 mod encode;
 mod load;
+mod mirrors;
 mod moves;
 mod unavailable;
 
@@ -413,6 +414,28 @@ impl Admin for AdminApi {
         Ok(respond(
             moves::start(&self.moves, &caller, request.into_inner(), within).await,
         ))
+    }
+
+    async fn alter_mirror(
+        &self,
+        request: Request<v1::AlterMirrorRequest>,
+    ) -> Result<Response<v1::AlterMirrorResponse>, Status> {
+        let (caller, now_ms) = (self.callers.of(&request), self.queues.now_ms());
+        let within = deadline::within(request.metadata(), MAX_CHANGE_WAIT);
+        Ok(respond(
+            mirrors::alter(&self.service, &caller, request.into_inner(), (now_ms, within)).await,
+        ))
+    }
+
+    async fn list_mirrors(
+        &self,
+        request: Request<v1::ListMirrorsRequest>,
+    ) -> Result<Response<v1::ListMirrorsResponse>, Status> {
+        let image = self.service.mirrors(&self.callers.of(&request));
+        let image = image.and_then(|image| self.moves.check_current().map(|()| image));
+        Ok(respond(image.map(|image| {
+            mirrors::list(&image, request.get_ref(), self.queues.now_ms())
+        })))
     }
 
     async fn set_move_rate(

@@ -56,6 +56,13 @@ impl Log for OffsetsForBrokers {
         Err(not_for_brokers())
     }
 
+    async fn copy_batches(
+        &self,
+        _: Request<v1::CopyBatchesRequest>,
+    ) -> Result<Response<v1::CopyBatchesResponse>, Status> {
+        Err(not_for_brokers())
+    }
+
     async fn init_producer(
         &self,
         _: Request<v1::InitProducerRequest>,

@@ -203,6 +203,43 @@ impl Log for LogApi {
         })))
     }
 
+    async fn copy_batches(
+        &self,
+        request: Request<v1::CopyBatchesRequest>,
+    ) -> Result<Response<v1::CopyBatchesResponse>, Status> {
+        let caller = self.callers.of(&request);
+        let request = request.into_inner();
+        check_count(request.partitions.len())?;
+        let keys: Vec<_> = request
+            .partitions
+            .iter()
+            .map(|one| (one.topic.clone(), one.partition))
+            .collect();
+        let copies = request.partitions.into_iter().map(decode::copy).collect();
+        let timeout = Duration::from_millis(request.timeout_ms.into());
+        let copying = self
+            .service
+            .copy(&caller, (&request.mirror, request.epoch), copies, timeout);
+        let ends = self
+            .stop
+            .run_until_cancelled(copying)
+            .await
+            .ok_or_else(stopping)?;
+        let image = self.service.image();
+        let partitions = keys
+            .into_iter()
+            .zip(ends)
+            .map(|((topic, partition), end)| v1::PartitionCopied {
+                topic,
+                partition,
+                end_offset: end.as_ref().map_or(0, |end| end.0),
+                error: end.err().map(|error| refusal(&caller, &image, error)),
+            });
+        Ok(Response::new(v1::CopyBatchesResponse {
+            partitions: partitions.collect(),
+        }))
+    }
+
     async fn init_producer(
         &self,
         request: Request<v1::InitProducerRequest>,

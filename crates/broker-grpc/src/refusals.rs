@@ -52,6 +52,7 @@ refusable! {
     DeleteTopicResponse RestoreTopicResponse
     CheckBucketResponse ClaimBucketResponse ListConnectionsResponse CloseConnectionsResponse
     ListRestorePointsResponse CreateTopicFromPointResponse RefillPartitionsResponse ResumeRetentionResponse
+    AlterMirrorResponse ListMirrorsResponse
     MovePartitionsResponse SetMoveRateResponse RetireBrokerResponse SetVotersResponse ListPlacementsResponse
     CommitResponse OffsetsResponse ListGroupsResponse
     AlterSecurityResponse ListSecurityResponse RefusedResponse RightsResponse

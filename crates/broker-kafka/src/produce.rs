@@ -240,7 +240,7 @@ fn encode_one(
     match result {
         Ok(produced) => answer
             .with_base_offset(produced.base_offset.0.cast_signed())
-            .with_log_append_time_ms(-1)
+            .with_log_append_time_ms(produced.append_time_ms.unwrap_or(-1))
             .with_log_start_offset(produced.log_start.0.cast_signed()),
         Err(refused) => {
             let (code, message) = call.code_and_message(&refused);

@@ -90,7 +90,7 @@ impl BatchValidator {
     ) -> Result<Batch, Refusal> {
         match TopicRules::of(topic) {
             Some(rules) => self.check_schemas(party, (topic, rules), batch, since).await,
-            None => self.walker.walk(party, batch, topic.is_compacted()).await,
+            None => self.walker.walk(party, batch, Demand::of(topic)).await,
         }
     }
 
@@ -107,6 +107,11 @@ impl BatchValidator {
             return self.check_records(party, topic, batch, since).await;
         }
         Ok(batch)
+    }
+
+    /// Checks only that a mirror's batch can be read. The source has applied its own rules.
+    pub(crate) async fn check_copy(&self, party: &Party, batch: Batch) -> Result<Batch, Refusal> {
+        self.walker.walk(party, batch, Demand::RisingOffsets).await
     }
 
     /// The future is boxed, so that other produces stay small, and no front end compiles it again.
@@ -138,6 +143,24 @@ impl BatchValidator {
     }
 }
 
+/// The rule for a batch's records, beside that they can be read.
+#[derive(Clone, Copy)]
+enum Demand {
+    RisingOffsets,
+    EveryOffset,
+    EveryOffsetAndKey,
+}
+
+impl Demand {
+    fn of(topic: &TopicImage) -> Self {
+        if topic.is_compacted() {
+            Self::EveryOffsetAndKey
+        } else {
+            Self::EveryOffset
+        }
+    }
+}
+
 /// Reads the records of batches.
 struct Walker {
     cpu: Cpu,
@@ -152,11 +175,11 @@ impl Walker {
         }
     }
 
-    /// Checks that every record is readable and matches the header, and has a key if `needs_keys`.
-    async fn walk(&self, party: &Party, batch: Batch, needs_keys: bool) -> Result<Batch, Refusal> {
+    /// Checks that every record is readable and matches the header.
+    async fn walk(&self, party: &Party, batch: Batch, demand: Demand) -> Result<Batch, Refusal> {
         let is_plain = batch.header().attributes.compression() == Some(Compression::None);
         if is_plain || batch.bytes().len() <= INLINE_BYTES {
-            let mut check = begin(&batch, needs_keys)?;
+            let mut check = begin(&batch, demand)?;
             if check.step(STEP_BYTES)? == CheckProgress::All {
                 return Ok(check.corrected(batch));
             }
@@ -177,7 +200,7 @@ impl Walker {
         }
         let (slots, owner) = (self.slots.clone(), party.clone());
         let walking = self.cpu.run(party, async move {
-            let mut check = begin(&batch, needs_keys)?;
+            let mut check = begin(&batch, demand)?;
             if check.step(LONG_STEP_BYTES)? == CheckProgress::All {
                 return Ok(check.corrected(batch));
             }
@@ -186,7 +209,7 @@ impl Walker {
             }
             drop(check);
             let slot = slots.take(&owner, 1).await;
-            finish(begin(&batch, needs_keys)?, batch, Some(slot)).await
+            finish(begin(&batch, demand)?, batch, Some(slot)).await
         });
         walking.await
     }
@@ -213,9 +236,13 @@ impl Walker {
     }
 }
 
-fn begin(batch: &Batch, needs_keys: bool) -> Result<RecordCheck, Refusal> {
+fn begin(batch: &Batch, demand: Demand) -> Result<RecordCheck, Refusal> {
     let check = batch.record_check()?;
-    Ok(if needs_keys { check.demanding_keys() } else { check })
+    Ok(match demand {
+        Demand::RisingOffsets => check.allowing_holes(),
+        Demand::EveryOffset => check,
+        Demand::EveryOffsetAndKey => check.demanding_keys(),
+    })
 }
 
 async fn finish(mut check: RecordCheck, batch: Batch, _slot: Option<Lease>) -> Result<Batch, Refusal> {
@@ -256,12 +283,12 @@ mod tests {
         });
         let walker = Walker::new(&Resources::default());
         walker
-            .walk(&Party::Brokers, batch(1000, 20), false)
+            .walk(&Party::Brokers, batch(1000, 20), Demand::EveryOffset)
             .await
             .unwrap();
         assert_eq!(turns.load(Ordering::Relaxed), 0, "a small one is walked at once");
         walker
-            .walk(&Party::Brokers, batch(100_000, 100), false)
+            .walk(&Party::Brokers, batch(100_000, 100), Demand::EveryOffset)
             .await
             .unwrap();
         let turns = turns.load(Ordering::Relaxed);
@@ -277,7 +304,7 @@ mod tests {
         let walker = Walker::new(&Resources::default());
         for _ in 0..=walker.slots.most() {
             let error = walker
-                .walk(&Party::Brokers, batch(40_000_000, 1), false)
+                .walk(&Party::Brokers, batch(40_000_000, 1), Demand::EveryOffset)
                 .await
                 .unwrap_err();
             assert_eq!(error.code, ErrorCode::MessageTooLarge);
@@ -291,7 +318,7 @@ mod tests {
         let hog = |port: u16| Party::Connection(([127, 0, 0, 1], port).into());
         let _all: Vec<_> = (0..64).map(|port| walker.slots.try_take(&hog(port), 1)).collect();
         for (count, passes) in [(30, true), (100, false)] {
-            let walking = walker.walk(&Party::Brokers, batch(100_000, count), false);
+            let walking = walker.walk(&Party::Brokers, batch(100_000, count), Demand::EveryOffset);
             let result = tokio::time::timeout(Duration::from_secs(1), walking).await;
             assert_eq!(matches!(result, Ok(Ok(_))), passes);
         }

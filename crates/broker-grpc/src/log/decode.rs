@@ -6,6 +6,7 @@ pub(crate) mod fuzz;
 use std::time::Duration;
 
 use bytes::Bytes;
+use tidelog_broker::service::log::copies::PartitionCopy;
 use tidelog_broker::service::log::delete_records::{self, PartitionDelete};
 use tidelog_broker::service::log::fetch::PartitionRef;
 use tidelog_broker::service::log::offsets::PartitionOffsetQuery;
@@ -95,6 +96,16 @@ fn partition_produce(produce: v1::PartitionProduce) -> DecodeResult<PartitionPro
         follows_refusal: false,
         expected_offset,
         data,
+    })
+}
+
+pub(super) fn copy(copy: v1::PartitionCopy) -> Result<PartitionCopy, Refusal> {
+    Ok(PartitionCopy {
+        topic: topic_ref(copy.topic, copy.topic_id.as_deref())?,
+        partition: PartitionIndex(copy.partition),
+        leader_epoch: copy.leader_epoch.map(LeaderEpoch),
+        batches: copy.batches,
+        start: Offset(copy.start_offset),
     })
 }
 

@@ -65,7 +65,9 @@ pub(super) fn produced(
                 log_start,
                 duplicate,
                 records,
+                append_time_ms,
             }) => v1::PartitionProduced {
+                append_time_ms,
                 base_offset: base_offset.0,
                 leader_epoch: leader_epoch.0,
                 log_start_offset: log_start.0,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use tidelog_broker::controller::Controller;
 use tidelog_broker::metrics::{
-    Detail, LogStat, LogStats, Metrics, Snapshot, expose_credentials, expose_providers,
+    Detail, LogStat, LogStats, Metrics, Snapshot, expose_credentials, expose_mirrors, expose_providers,
 };
 use tidelog_broker::partition::{Partition, ReplicaManager};
 use tidelog_broker::service::bucket::BucketService;
@@ -56,6 +56,7 @@ impl MetricsSource for MetricsCollector {
             let (queues, rest) =
                 tokio::join!(self.queues.stats(), self.load.expose(&snapshot, &logs, detail));
             let credentials = expose_credentials(&self.metadata.image().security, self.queues.now_ms())
+                + &expose_mirrors(&self.metadata.image(), self.queues.now_ms())
                 + &expose_providers(&self.providers);
             // The rest ends with the EOF marker.
             process_metrics::expose() + &queues.expose() + &credentials + &self.bucket.expose() + &rest

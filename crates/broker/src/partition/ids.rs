@@ -124,6 +124,7 @@ impl Partition {
         let (context, leader_epoch) = (&self.context, produce.leader_epoch);
         let mut state = self.state.lock();
         self.check(&state)?;
+        self.check_unmirrored()?;
         self.cluster_time_ms()?;
         let (now, replica) = (context.now(), state.replica_mut());
         let Some(plan) = replica.check_ids(leader_epoch, ids, produce.window, now)? else {
@@ -136,6 +137,7 @@ impl Partition {
         )?;
         let (window, duplicates) = (replica.id_window(), plan.duplicates());
         let acks = if duplicates > 0 { Acks::All } else { produce.acks };
+        let mut append_time_ms = None;
         if duplicates < ids.len() {
             let is_new = plan.records.iter().map(|record| !record.is_duplicate);
             let new = Produce {
@@ -147,7 +149,7 @@ impl Partition {
                 purpose: DiskUse::Produce,
                 permit,
             };
-            self.enqueue(&mut state, new)?;
+            append_time_ms = self.enqueue(&mut state, new)?.0.append_time_ms;
             state.replica_mut().remember_ids(&plan, now);
             context
                 .ids
@@ -163,6 +165,7 @@ impl Partition {
             log_start: state.replica().log().log_start(),
             duplicate: duplicates == ids.len(),
             records: plan.records,
+            append_time_ms,
         };
         Ok(Some(ProduceCompletion::new(
             produced,

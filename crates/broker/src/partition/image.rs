@@ -1,6 +1,7 @@
 //! Applies cluster metadata to this broker's replicas.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use tidelog_archive::tier::Change;
 use tidelog_cluster::image::{ClusterImage, MetadataIndex};
@@ -200,6 +201,12 @@ fn apply_registration(partition: &Arc<Partition>, image: &ClusterImage, plan: &P
         let topic = image.topic(partition.id().topic_id);
         if let Some(topic) = topic {
             partition.topic.get_or_init(|| topic.name.clone());
+            partition
+                .is_mirrored
+                .store(topic.configs.mirror().is_some(), Ordering::Release);
+            partition
+                .has_append_time
+                .store(topic.configs.has_append_time(), Ordering::Release);
         }
         match topic {
             None => partition.suspend(),

@@ -1,6 +1,6 @@
 //! One replica of a partition on this broker.
 
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -19,6 +19,9 @@ pub struct Partition {
     id: TopicIdPartition,
     /// The topic's name, set once it appears in the metadata.
     pub(super) topic: OnceLock<TopicName>,
+    /// True while only the topic's mirror may append.
+    pub(super) is_mirrored: AtomicBool,
+    pub(super) has_append_time: AtomicBool,
     /// The store's id for the log.
     pub(super) local: LocalPartition,
     pub(super) context: Arc<Context>,
@@ -38,6 +41,8 @@ impl Partition {
         Arc::new(Self {
             id,
             topic: OnceLock::new(),
+            is_mirrored: AtomicBool::new(false),
+            has_append_time: AtomicBool::new(false),
             local,
             traffic: context.traffic.of(id.topic_id),
             growth_noted: AtomicU64::default(),

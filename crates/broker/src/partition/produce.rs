@@ -1,8 +1,10 @@
 //! Appends batches and waits for their acknowledgement.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use tidelog_cluster::image::mirrored;
 use tidelog_fair::Lease;
 use tidelog_log::{Append, BatchToAppend};
 use tidelog_record::Batch;
@@ -50,6 +52,9 @@ pub struct AppendInfo {
     pub duplicate: bool,
     /// The place of each record if the batch's message ids were checked, else empty.
     pub records: Vec<RecordOffset>,
+    /// The time that the leader has given the records, in milliseconds since 1970. `None` unless
+    /// the topic has LogAppendTime, and for a duplicate.
+    pub append_time_ms: Option<i64>,
 }
 
 /// The pending acknowledgement of an appended batch. Dropping it does not undo the append.
@@ -116,10 +121,64 @@ impl Partition {
     /// NOT_ENOUGH_REPLICAS_AFTER_APPEND means that the batch is a duplicate that an earlier call
     /// already appended.
     pub fn append(self: &Arc<Self>, produce: Produce) -> Result<ProduceCompletion, Refusal> {
+        self.complete(produce, Self::enqueue)
+    }
+
+    /// Like [`Self::append`], for a batch of the topic's mirror. It is stored as it is.
+    pub fn append_copy(self: &Arc<Self>, produce: Produce) -> Result<ProduceCompletion, Refusal> {
+        self.complete(produce, |own, state, produce| {
+            if !own.is_mirrored() {
+                let text = format!("partition {} is promoted, and no longer takes copies", own.name());
+                return Err(Refusal::new(ErrorCode::InvalidTopicException, text));
+            }
+            own.store(state, produce)
+        })
+    }
+
+    /// Appends nothing. The completion has the log's end, once all before that is replicated.
+    pub fn append_nothing(&self) -> Result<ProduceCompletion, Refusal> {
+        self.log_start()?;
+        let mut state = self.state.lock();
+        self.check(&state)?;
+        let (replica, end) = (state.replica(), state.replica().log().log_end());
+        if !replica.is_leader() {
+            let text = format!("this broker no longer leads {}", self.name());
+            return Err(Refusal::new(ErrorCode::NotLeaderOrFollower, text));
+        }
+        let produced = AppendInfo {
+            base_offset: end,
+            leader_epoch: replica.leader().1,
+            log_start: replica.log().log_start(),
+            duplicate: false,
+            records: Vec::new(),
+            append_time_ms: None,
+        };
+        Ok(ProduceCompletion::new(
+            produced,
+            state.acknowledgement(Acks::All, end),
+        ))
+    }
+
+    pub(super) fn is_mirrored(&self) -> bool {
+        self.is_mirrored.load(Ordering::Acquire)
+    }
+
+    pub(super) fn check_unmirrored(&self) -> Result<(), Refusal> {
+        if self.is_mirrored() {
+            return Err(mirrored(self.topic.get().map_or("", |name| name.as_str())));
+        }
+        Ok(())
+    }
+
+    fn complete(
+        &self,
+        produce: Produce,
+        enqueue: impl FnOnce(&Self, &mut State, Produce) -> Result<(AppendInfo, Offset), Refusal>,
+    ) -> Result<ProduceCompletion, Refusal> {
         let acks = produce.acks;
         let mut state = self.state.lock();
         self.check(&state)?;
-        let (produced, end) = match self.enqueue(&mut state, produce) {
+        let (produced, end) = match enqueue(self, &mut state, produce) {
             Ok((produced, end)) => (Ok(produced), end),
             Err(
                 refused @ Refusal {
@@ -136,12 +195,25 @@ impl Partition {
         })
     }
 
-    /// Does the work of [`Self::append`] under the lock. Also returns the batch's end offset.
+    /// Does the work of [`Self::append`] under the lock. Also returns the batch's end offset. Every
+    /// batch but a mirror's passes here.
     pub(super) fn enqueue(
         &self,
         state: &mut State,
-        produce: Produce,
+        mut produce: Produce,
     ) -> Result<(AppendInfo, Offset), Refusal> {
+        self.check_unmirrored()?;
+        if produce.purpose != DiskUse::Produce || !self.has_append_time.load(Ordering::Acquire) {
+            return self.store(state, produce);
+        }
+        let now_ms = self.context.hooks.clock().stamp_ms().max(0);
+        produce.batch = produce.batch.with_append_time(now_ms);
+        let (mut produced, end) = self.store(state, produce)?;
+        produced.append_time_ms = (!produced.duplicate).then_some(now_ms);
+        Ok((produced, end))
+    }
+
+    fn store(&self, state: &mut State, produce: Produce) -> Result<(AppendInfo, Offset), Refusal> {
         let request = AppendRequest {
             leader_epoch: produce.leader_epoch,
             batch: (&produce.batch.info()).into(),
@@ -178,7 +250,7 @@ impl Partition {
             } => {
                 disk.consume(size_bytes);
                 self.traffic
-                    .produced(size_bytes, info.end_offset().0 - info.base_offset.0);
+                    .produced(size_bytes, produce.batch.header().record_count.into());
                 let batch = produce.batch.assign(info.base_offset, info.leader_epoch);
                 state.enqueued(info.end_offset(), produce.permit.0);
                 state.timed().appended(info.end_offset(), now);
@@ -201,6 +273,7 @@ impl Partition {
                         log_start,
                         duplicate: false,
                         records: Vec::new(),
+                        append_time_ms: None,
                     },
                     info.end_offset(),
                 )
@@ -216,6 +289,7 @@ impl Partition {
                     log_start,
                     duplicate: true,
                     records: Vec::new(),
+                    append_time_ms: None,
                 },
                 end,
             ),

@@ -65,14 +65,18 @@ fn has_open(state: &State, transaction: &OpenTransaction) -> bool {
 }
 
 impl ReplicaManager {
-    /// Appends a marker, unless the log has it already (R21).
+    /// Appends a marker, unless the log has it already (R21). A mirrored log has refused the
+    /// transaction's records, and a marker would take an offset of the source.
     pub async fn append_marker(
         &self,
         id: TopicIdPartition,
         marker: Marker,
     ) -> Result<ProduceCompletion, Refusal> {
-        let produce = self.marker(marker).await?;
-        self.append(id, produce)
+        let partition = self.target(id)?;
+        if partition.is_mirrored() {
+            return partition.append_nothing();
+        }
+        partition.append(self.marker(marker).await?)
     }
 
     /// Aborts a transaction that no coordinator will end, with the log's next number.

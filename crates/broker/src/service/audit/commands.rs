@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use tidelog_cluster::bucket::{BucketCommand, RefillStep};
-use tidelog_cluster::command::AlterQueue;
+use tidelog_cluster::command::{AlterMirror, AlterQueue, MirrorEdit};
 use tidelog_cluster::image::ClusterImage;
 use tidelog_cluster::queue::{EndStep, QueueImage};
 use tidelog_cluster::routing::{Binding, Destination, Edit, Policy, PolicyId, Value};
@@ -66,6 +66,7 @@ pub(in crate::service) fn of_command(image: &ClusterImage, command: &Command) ->
                 .from(list(old))
                 .to(list(new))
         }
+        Command::AlterMirror(alter) => of_mirror(image, alter)?,
         Command::SetMoveRate(rate) => Deed::new("set the rate at which partitions move")
             .from(image.move_rate.unwrap_or(moves::DEFAULT_RATE))
             .to(rate.unwrap_or(moves::DEFAULT_RATE)),
@@ -112,6 +113,27 @@ pub(in crate::service) fn of_command(image: &ClusterImage, command: &Command) ->
         | Command::SetRack { .. }
         | Command::ExpireQueues(_) => return None,
     })
+}
+
+fn of_mirror(image: &ClusterImage, AlterMirror { name, edit, .. }: &AlterMirror) -> Option<Deed> {
+    let deed = match edit {
+        MirrorEdit::Begin(source) => Deed::new("mirror started").from(format!("cluster {source}")),
+        MirrorEdit::Promote { is_forced, .. } => {
+            let topics = image
+                .mirrors
+                .get(name)
+                .into_iter()
+                .flat_map(|mirror| &mirror.watched);
+            let message = if *is_forced {
+                "mirrored topics promoted by force"
+            } else {
+                "mirrored topics promoted"
+            };
+            Deed::new(message).to(list(topics.map(|id| topic_name(image, *id))))
+        }
+        MirrorEdit::CreateTopic { .. } | MirrorEdit::Report { .. } | MirrorEdit::Watch(_) => return None,
+    };
+    Some(deed.detail(format!("mirror {name}")))
 }
 
 const ELECTION: &str = "moved leaderships back to the preferred leaders";

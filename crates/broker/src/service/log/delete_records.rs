@@ -43,6 +43,7 @@ impl LogService {
             let wanted = wanted?;
             let target = self.resolve(caller, Operation::Delete, &wanted.topic, wanted.partition)?;
             level::check_record_deletion(&self.image())?;
+            target.topic.check_unmirrored()?;
             if !target.topic.configs.expires() {
                 let text = format!(
                     "cannot delete records by offset from topic {}, which has cleanup.policy=compact",

@@ -7,6 +7,7 @@
 //! - [`leaders`]: queries local and remote partition leaders
 //! - [`succession`]: asks followers whether this broker still leads
 
+pub mod copies;
 pub mod delete_records;
 pub mod fetch;
 pub mod init_producer;

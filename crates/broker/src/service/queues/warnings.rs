@@ -6,9 +6,10 @@ use tidelog_types::{GroupId, Refusal, Trouble, TroubleKind};
 
 use super::QueueService;
 use crate::service::Caller;
+use crate::service::topics::mirrors;
 
 impl QueueService {
-    /// Returns a wrong clock, the recent losses, and the users at their quota of stored bytes.
+    /// Returns a wrong clock, the recent losses, the users at their quota, and mirrors in trouble.
     pub fn warnings(&self, caller: &Caller) -> Result<Vec<Trouble>, Refusal> {
         caller.authorize_cluster(Operation::Describe)?;
         let lister = caller.by_cluster_right(Operation::Describe);
@@ -24,7 +25,13 @@ impl QueueService {
             .replicas
             .clock()
             .warning(self.shared.metadata.broker());
+        // All brokers know of a mirror, so only the first that serves reports it.
+        let image = self.image();
+        let first = image.brokers.keys().find(|id| image.is_unfenced(**id));
+        let is_first = first == Some(&self.shared.metadata.broker());
+        let mirrors = is_first.then(|| mirrors::warnings(&image, self.now_ms()));
         let kinds = [
+            (TroubleKind::MirrorBehind, mirrors.unwrap_or_default()),
             (TroubleKind::ClockWrong, Vec::from_iter(clock)),
             (TroubleKind::RecordsLost, self.losses().recent(may_name)),
             (TroubleKind::QuotaReached, caller.reached_quotas()),

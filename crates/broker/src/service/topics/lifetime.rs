@@ -133,9 +133,23 @@ impl TopicService {
         new: NewPartitions,
         within: Duration,
     ) -> Result<(u32, MetadataIndex), Refusal> {
+        self.grow(caller, (topic, None), new, within).await
+    }
+
+    /// Like [`Self::add_partitions`]. Only the mirror that is named may add some to its own topic.
+    pub(super) async fn grow(
+        &self,
+        caller: &Caller,
+        (topic, mirror): (&TopicRef, Option<&str>),
+        new: NewPartitions,
+        within: Duration,
+    ) -> Result<(u32, MetadataIndex), Refusal> {
         let began = Instant::now();
         let total = new.total as usize;
         let (found, proposal) = self.growth(caller, topic, new)?;
+        if found.configs.mirror() != mirror {
+            found.check_unmirrored()?;
+        }
         let authorize = || topic.authorize_again(&found, caller, Operation::Alter);
         let (turn, left) = self
             .admit(caller, total.saturating_sub(found.partitions.len()), within)
@@ -154,7 +168,8 @@ impl TopicService {
         topic: &TopicRef,
         new: NewPartitions,
     ) -> Result<(u32, MetadataIndex), Refusal> {
-        let (_, proposal) = self.growth(caller, topic, new)?;
+        let (found, proposal) = self.growth(caller, topic, new)?;
+        found.check_unmirrored()?;
         Ok((self.dry_run(&proposal)?, self.metadata.applied_index()))
     }
 
@@ -249,7 +264,12 @@ impl TopicService {
     }
 
     /// Waits until every partition that the topic has at metadata `index` is served.
-    async fn until_served(&self, id: TopicId, index: MetadataIndex, until: Instant) -> Result<(), Refusal> {
+    pub(super) async fn until_served(
+        &self,
+        id: TopicId,
+        index: MetadataIndex,
+        until: Instant,
+    ) -> Result<(), Refusal> {
         let until = until.min(Instant::now() + MAX_CREATE_WAIT);
         let applied = tokio::time::timeout_at(until, self.metadata.wait_for_index(index)).await;
         let missing = match applied {

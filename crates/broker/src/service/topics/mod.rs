@@ -2,6 +2,7 @@
 //! and adds partitions.
 
 mod lifetime;
+pub mod mirrors;
 mod served;
 
 use std::collections::BTreeMap;

@@ -9,7 +9,7 @@ const QUIET: &str = "Describe List Get Find Metadata Check Inspect Peek Locate R
     Groups.Offsets OffsetFor ApiVersions CreateTopic CreateQueue Queues.Create Declare Schemas.Register \
     Produce Fetch Session JoinGroup SyncGroup LeaveGroup Heartbeat Transactions.Init Transactions.End \
     CommitOffsets ToTxn EndTxn TxnOffsetCommit Receive Acknowledge Work SendMessage DeleteMessage \
-    Publish Visibility Basic Channel Confirm TxSelect TxCommit TxRollback UpdateSecret";
+    Publish CopyBatches Visibility Basic Channel Confirm TxSelect TxCommit TxRollback UpdateSecret";
 
 /// These write a line for a change, but their rows change nothing.
 const WITHOUT_EFFECT: &str = "Queues.FreeLocks Queues.Redrive Queues.RedriveByReason Transactions.Abort \

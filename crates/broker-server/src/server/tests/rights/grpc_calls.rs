@@ -102,6 +102,16 @@ fn log_rows() -> Vec<Row> {
                 partitions: [message!(PartitionDelete { topic: t.topic })]
             })
         }),
+        unary!(
+            "Log.CopyBatches",
+            [Cluster(Alter), Topic(Write)],
+            log.copy_batches,
+            |t| {
+                message!(CopyBatchesRequest {
+                    partitions: [message!(PartitionCopy { topic: t.topic })]
+                })
+            }
+        ),
         unary!("Log.InitProducer", [AnyWrite], log.init_producer, |t| {
             v1::InitProducerRequest::default()
         }),
@@ -252,6 +262,19 @@ fn admin_rows() -> Vec<Row> {
             [Cluster(Alter)],
             admin.move_partitions,
             |t| v1::MovePartitionsRequest::default()
+        ),
+        unary!("Admin.AlterMirror", [Cluster(Alter)], admin.alter_mirror, |t| {
+            let begin = v1::alter_mirror_request::Edit::Begin("source".to_owned());
+            message!(AlterMirrorRequest {
+                name: "old",
+                edit: Some(begin)
+            })
+        }),
+        unary!(
+            "Admin.ListMirrors",
+            [Cluster(Describe)],
+            admin.list_mirrors,
+            |t| v1::ListMirrorsRequest::default()
         ),
         unary!("Admin.SetMoveRate", [Cluster(Alter)], admin.set_move_rate, |t| {
             v1::SetMoveRateRequest::default()
