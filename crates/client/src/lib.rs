@@ -133,6 +133,7 @@ pub use admin_types::exchanges::{
     ExchangeMessage, MessageRoute, Policy, QueueConsumer, QueueDeclaration, QueueUse,
 };
 pub use admin_types::load::{BrokerLoad, GroupLoad, HistoryQuery, LoadHistory, TopicLag, TopicLoad};
+pub use admin_types::mirrors::{Mirror, MirrorChange, MirrorReport, MirrorTopic, PartitionCopy};
 pub use admin_types::moves::{BrokerPlacements, BrokerRole, CopyState, PartitionMove, Placement, Retirement};
 pub use admin_types::queues::{
     DeadLetterPage, DeadLetterRoute, NewQueue, ParkingQueue, PeekPage, PeekState, QueueChange, QueueConfig,

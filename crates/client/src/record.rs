@@ -170,7 +170,8 @@ pub struct RecordMetadata {
     pub partition: u32,
     /// The record's offset. With acks=none the broker reports no offset, and this is 0.
     pub offset: u64,
-    /// The record's timestamp, in milliseconds since 1970.
+    /// The timestamp that was sent, in milliseconds since 1970. A topic with LogAppendTime stores
+    /// its leader's time instead.
     pub timestamp_ms: i64,
 }
 

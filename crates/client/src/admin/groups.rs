@@ -11,6 +11,7 @@ use crate::admin_types::{
     ClusterDescription, CommittedOffset, GroupCoordinator, GroupDescription, GroupListing, GroupListings,
 };
 use crate::connection::Channel;
+use crate::consumer::OffsetAndMetadata;
 use crate::error::{Error, ErrorKind, Result};
 use crate::wire::RefusalWithHint;
 use crate::wire::groups::{self as wire, Committer, MAX_OFFSETS_PER_REQUEST, OffsetToCommit};
@@ -129,6 +130,27 @@ impl Admin {
                 metadata: String::new(),
             });
         }
+        self.commit_without_members(group, &to_commit).await
+    }
+
+    /// Like [`Self::commit_group_offsets`], with metadata, and only for the topics with these ids.
+    pub async fn commit_copied_offsets(
+        &self,
+        group: &str,
+        offsets: impl IntoIterator<Item = (TopicPartition, TopicId, OffsetAndMetadata)>,
+    ) -> Result<()> {
+        let offsets = offsets.into_iter().map(|(partition, id, at)| OffsetToCommit {
+            topic_id: Some(id),
+            partition,
+            offset: at.offset,
+            leader_epoch: None,
+            metadata: at.metadata,
+        });
+        let offsets: Vec<_> = offsets.collect();
+        self.commit_without_members(group, &offsets).await
+    }
+
+    async fn commit_without_members(&self, group: &str, to_commit: &[OffsetToCommit]) -> Result<()> {
         let mut refused = None;
         for some in to_commit.chunks(MAX_OFFSETS_PER_REQUEST) {
             let call =

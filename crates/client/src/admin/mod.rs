@@ -7,6 +7,7 @@ pub(crate) mod exchanges;
 mod groups;
 pub(crate) mod letters;
 mod load;
+mod mirrors;
 mod moves;
 pub(crate) mod queues;
 pub(crate) mod read;

@@ -2,6 +2,7 @@
 
 pub(crate) mod exchanges;
 pub(crate) mod load;
+pub(crate) mod mirrors;
 pub(crate) mod moves;
 pub(crate) mod queues;
 pub(crate) mod schemas;

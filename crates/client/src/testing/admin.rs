@@ -114,6 +114,8 @@ impl Admin for Broker {
         list_connections(ListConnectionsRequest) -> ListConnectionsResponse;
         close_connections(CloseConnectionsRequest) -> CloseConnectionsResponse;
         move_partitions(MovePartitionsRequest) -> MovePartitionsResponse;
+        alter_mirror(AlterMirrorRequest) -> AlterMirrorResponse;
+        list_mirrors(ListMirrorsRequest) -> ListMirrorsResponse;
         set_move_rate(SetMoveRateRequest) -> SetMoveRateResponse;
         check_bucket(CheckBucketRequest) -> CheckBucketResponse;
         claim_bucket(ClaimBucketRequest) -> ClaimBucketResponse;

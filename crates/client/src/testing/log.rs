@@ -103,6 +103,7 @@ impl Log for Broker {
     }
 
     unserved! {
+        copy_batches(CopyBatchesRequest) -> CopyBatchesResponse;
         produce(ProduceRequest) -> ProduceResponse;
         fetch(FetchRequest) -> FetchResponse;
     }

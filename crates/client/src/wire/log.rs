@@ -12,7 +12,7 @@ use crate::error::Result;
 use crate::offsets::{OffsetAt, PartitionOffset};
 
 /// An operation for a partition's leader: looking up an offset, or deleting records.
-pub(crate) trait LeaderOperation: Copy + Send {
+pub(crate) trait LeaderOperation: Clone + Send {
     /// The leader's result for one partition.
     type Output: Clone + Send;
 

@@ -10,6 +10,7 @@ pub(crate) mod groups;
 pub(crate) mod load;
 pub(crate) mod log;
 pub(crate) mod metadata;
+pub(crate) mod mirrors;
 pub(crate) mod moves;
 pub(crate) mod produce;
 pub(crate) mod queue_messages;
