@@ -1,0 +1,295 @@
+//! A round reads groups' offsets and logs' starts, and **then** all logs' ends. Its offsets and
+//! starts are stored once the copy has reached all of those ends. So no copied reader is ahead of
+//! its input, or of its output. This module does no I/O, and reads no clock.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use tidelog_types::{TopicId, TopicPartition};
+
+/// Time after which an unchanged offset is committed again, so that it does not expire.
+const REFRESH: Duration = Duration::from_hours(24);
+/// Number of the rounds in a row that must find the same ends of the watched topics.
+const STILL_ROUNDS: u32 = 3;
+
+pub(crate) type Offsets = BTreeMap<TopicPartition, u64>;
+/// An offset with its metadata.
+type Commit = (u64, String);
+pub(crate) type Commits = BTreeMap<TopicPartition, Commit>;
+
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Round {
+    /// Times are since the run began.
+    pub(crate) began: Duration,
+    pub(crate) groups: BTreeMap<String, Commits>,
+    /// The ids of the topics at Tidelog.
+    pub(crate) copies: BTreeSet<TopicId>,
+    pub(crate) starts: Offsets,
+    pub(crate) ends: Offsets,
+    /// The watch that was known when it began, and the ends of its topics.
+    pub(crate) watch: (u64, Offsets),
+}
+
+#[derive(Default)]
+pub(crate) struct Rounds {
+    /// The oldest and the newest round that the copy has not reached.
+    waiting: Vec<Round>,
+    /// The watch of the newest round, and the start of the first round that had found the same.
+    still: ((u64, Offsets), Duration),
+    still_count: u32,
+    /// The start of the last round that is stored.
+    pub(crate) stored: Option<Duration>,
+    /// The topics of the last round that was reached.
+    copies: BTreeSet<TopicId>,
+    /// Each offset as it was last handled, and the time from which it is looked at again.
+    handled: BTreeMap<String, BTreeMap<TopicPartition, (Commit, Duration)>>,
+}
+
+impl Rounds {
+    pub(crate) fn add(&mut self, round: Round) {
+        if self.still.0 != round.watch {
+            (self.still.0, self.still_count) = (round.watch.clone(), 0);
+        }
+        self.still_count = self.still_count.saturating_add(1);
+        if self.still_count <= STILL_ROUNDS {
+            self.still.1 = round.began;
+        }
+        self.waiting.truncate(1);
+        self.waiting.push(round);
+    }
+
+    /// Returns the newest round whose ends the copy has reached. The caller stores it, and then
+    /// sets [`Self::stored`].
+    pub(crate) fn take_reached(
+        &mut self,
+        has_reached: impl Fn(&TopicPartition, u64) -> bool,
+    ) -> Option<Round> {
+        let is_reached = |round: &Round| {
+            round
+                .ends
+                .iter()
+                .all(|(partition, end)| has_reached(partition, *end))
+        };
+        let newest = self.waiting.iter().rposition(is_reached)?;
+        self.waiting.drain(..=newest).next_back()
+    }
+
+    /// Returns a partition for which the oldest round waits.
+    pub(crate) fn laggard(
+        &self,
+        has_reached: impl Fn(&TopicPartition, u64) -> bool,
+    ) -> Option<&TopicPartition> {
+        let mut ends = self.waiting.first()?.ends.iter();
+        ends.find(|(partition, end)| !has_reached(partition, **end))
+            .map(|(partition, _)| partition)
+    }
+
+    /// True if the topics of this watch have stood still at the source for enough rounds.
+    pub(crate) const fn stands_still(&self, watch_number: u64) -> bool {
+        self.still.0.0 == watch_number && self.still_count >= STILL_ROUNDS
+    }
+
+    /// True if the last of those rounds is stored too.
+    pub(crate) fn is_settled(&self, watch_number: u64) -> bool {
+        self.stands_still(watch_number) && self.stored >= Some(self.still.1)
+    }
+
+    /// Returns those of a group's offsets that may need a commit.
+    pub(crate) fn news(&self, group: &str, source: &Commits, now: Duration) -> Commits {
+        let old = |partition| self.handled.get(group)?.get(partition);
+        let all = source.iter().filter(|(partition, commit)| {
+            old(*partition).is_none_or(|(old, at)| old != *commit || now >= *at)
+        });
+        all.map(|(partition, commit)| (partition.clone(), commit.clone()))
+            .collect()
+    }
+
+    /// Returns the commits for a group without members, which has the offsets `target` here. One is
+    /// lowered only if it has fallen at the source, because the group may have moved and gone on.
+    pub(crate) fn commits(&self, group: &str, news: &Commits, target: &Offsets) -> Commits {
+        let old = |partition| {
+            self.handled
+                .get(group)?
+                .get(partition)
+                .map(|((offset, _), _)| *offset)
+        };
+        let all =
+            news.iter().filter(
+                |(partition, (offset, _))| match (old(*partition), target.get(*partition)) {
+                    (_, None) => true,
+                    (Some(old), Some(here)) if old == *offset => here == offset,
+                    (old, Some(here)) => offset >= here || old > Some(*offset),
+                },
+            );
+        all.map(|(partition, commit)| (partition.clone(), commit.clone()))
+            .collect()
+    }
+
+    pub(crate) fn note_handled(&mut self, group: &str, news: Commits, now: Duration) {
+        let own = self.handled.entry(group.to_owned()).or_default();
+        own.extend(
+            news.into_iter()
+                .map(|(partition, commit)| (partition, (commit, now + REFRESH))),
+        );
+    }
+
+    /// Prepares for storing a round. Tidelog may have dropped the offsets of a group that it does
+    /// not know, and those of a copy that was made anew.
+    pub(crate) fn review(&mut self, round: &Round, is_known: impl Fn(&str) -> bool) {
+        let has_new_copy = !round.copies.is_subset(&self.copies);
+        self.copies.clone_from(&round.copies);
+        self.handled.retain(|group, _| round.groups.contains_key(group));
+        for (_, own) in self
+            .handled
+            .iter_mut()
+            .filter(|(group, _)| has_new_copy || !is_known(group))
+        {
+            own.values_mut().for_each(|(_, at)| *at = Duration::ZERO);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use tidelog_types::PartitionIndex;
+
+    use super::*;
+
+    fn partition(index: u32) -> TopicPartition {
+        TopicPartition {
+            topic: "orders".parse().unwrap(),
+            partition: PartitionIndex(index),
+        }
+    }
+
+    /// A service reads partition 0, writes one record to partition 1 for each, and then commits.
+    #[derive(Default)]
+    struct World {
+        source: [u64; 2],
+        committed: u64,
+        copied: [u64; 2],
+        committed_here: Option<u64>,
+        rounds: Rounds,
+        now: Duration,
+    }
+
+    impl World {
+        fn step(&mut self, action: u8) {
+            self.now += Duration::from_secs(1);
+            match action {
+                0 => self.source[0] += 1,
+                1 => self.source[1] = self.source[0].min(self.source[1] + 1),
+                2 => self.committed = self.source[1],
+                3 | 4 => {
+                    let index = usize::from(action - 3);
+                    self.copied[index] = self.source[index].min(self.copied[index] + 1);
+                }
+                5 => {
+                    let ends =
+                        Offsets::from([0, 1].map(|index| (partition(index), self.source[index as usize])));
+                    let commits = Commits::from([(partition(0), (self.committed, String::new()))]);
+                    let groups = [("service".to_owned(), commits)].into();
+                    self.rounds.add(Round {
+                        began: self.now,
+                        groups,
+                        watch: (1, ends.clone()),
+                        ends,
+                        ..Round::default()
+                    });
+                }
+                6 => self.store(),
+                _ => self.rounds = Rounds::default(),
+            }
+        }
+
+        fn store(&mut self) {
+            let Some(round) = self
+                .rounds
+                .take_reached(|own, end| self.copied[own.partition.0 as usize] >= end)
+            else {
+                return;
+            };
+            let news = self.rounds.news("service", &round.groups["service"], self.now);
+            let here = self
+                .committed_here
+                .map(|offset| (partition(0), offset))
+                .into_iter()
+                .collect();
+            let commits = self.rounds.commits("service", &news, &here);
+            self.committed_here = commits
+                .values()
+                .next()
+                .map(|(offset, _)| *offset)
+                .or(self.committed_here);
+            self.rounds.note_handled("service", news, self.now);
+            self.rounds.stored = Some(round.began);
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn reader_is_never_ahead_of_its_copied_output(actions in prop::collection::vec(prop_oneof![20 => 0..7_u8, 1 => Just(7)], 0..300)) {
+            let (mut world, mut sampled) = (World::default(), [0; 2]);
+            for action in actions {
+                let before = world.committed_here;
+                world.step(action);
+                sampled = if action == 5 { world.source } else { sampled };
+                prop_assert!(world.committed_here.unwrap_or(0) <= world.copied[0].min(world.copied[1]));
+                prop_assert!(world.committed_here >= before && world.rounds.waiting.len() <= 2);
+                prop_assert!(!world.rounds.is_settled(1) || (0..2).all(|at| world.copied[at] >= sampled[at]));
+                prop_assert!(!world.rounds.is_settled(2));
+            }
+            [[3, 4].repeat(300), [5, 5, 5, 6].to_vec()].concat().into_iter().for_each(|action| world.step(action));
+            prop_assert!(world.rounds.is_settled(1));
+            prop_assert_eq!(world.committed_here, Some(world.committed));
+        }
+    }
+
+    #[test]
+    fn offset_is_stored_again_after_its_group_or_topic_was_deleted() {
+        let (mut rounds, commits) = (
+            Rounds::default(),
+            Commits::from([(partition(0), (4, String::new()))]),
+        );
+        let mut offer = |id: u8, is_known| {
+            let copies = TopicId::from_slice(&[id; 16]).into_iter().collect();
+            let groups = [("g".to_owned(), commits.clone())].into();
+            rounds.review(
+                &Round {
+                    groups,
+                    copies,
+                    ..Round::default()
+                },
+                |_| is_known,
+            );
+            let news = rounds.news("g", &commits, Duration::ZERO);
+            rounds.note_handled("g", news.clone(), Duration::ZERO);
+            news.len()
+        };
+        assert_eq!(
+            [offer(1, true), offer(1, true), offer(2, true), offer(2, false)],
+            [1, 0, 1, 1]
+        );
+    }
+
+    #[test]
+    fn group_that_has_moved_keeps_its_own_offset() {
+        let mut rounds = Rounds::default();
+        let mut offer = |source: u64, here: u64, hours| {
+            let now = Duration::from_hours(hours);
+            let news = rounds.news("g", &[(partition(0), (source, String::new()))].into(), now);
+            let count = rounds.commits("g", &news, &[(partition(0), here)].into()).len();
+            rounds.note_handled("g", news, now);
+            count == 1
+        };
+        assert!(!offer(10, 20, 0), "it went on here before the mirror restarted");
+        assert!(!offer(10, 3, 25), "it was rewound here");
+        assert!(offer(5, 20, 26), "it was rewound at the source");
+        assert_eq!(
+            [offer(5, 5, 27), offer(5, 5, 51)],
+            [false, true],
+            "an offset is refreshed daily"
+        );
+    }
+}
