@@ -255,12 +255,14 @@ const MAY_NAME: &[(&str, &[&str])] = &[
         &["types", "producer", "record", "proto", "tls", "ports"],
     ),
     ("tidelog-toolkit", &["types", "amqp", "client", "schema"]),
+    ("tidelog-mirror", &["types", "record", "client", "tls"]),
     ("tidelog-console", &["types", "fair", "client", "toolkit"]),
     (
         "tidelog",
         &[
             "toolkit",
             "console",
+            "mirror",
             "types",
             "record",
             "schema",
@@ -287,7 +289,15 @@ const MAY_NAME: &[(&str, &[&str])] = &[
     ),
     (
         "tidelog-features",
-        &["broker", "broker-server", "client", "console", "log", "tests"],
+        &[
+            "broker",
+            "broker-server",
+            "client",
+            "console",
+            "log",
+            "mirror",
+            "tests",
+        ],
     ),
     ("tidelog-xtask", &[]),
 ];

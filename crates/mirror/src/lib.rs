@@ -1,0 +1,32 @@
+//! Copies a running Kafka to Tidelog, with its offsets. It is a client of both, and stores no
+//! position: the end of the copy is the next offset.
+//!
+//! | module | job |
+//! | --- | --- |
+//! | `source` | the Kafka client |
+//! | `rewrite` | turns fetched bytes into the batches of the copy; pure |
+//! | `rounds` | decides when groups' offsets are stored, and when topics stand still; pure |
+//! | `board` | each partition's progress, which the tasks share |
+//! | `lane` | copies the partitions of one source broker |
+//! | `topics` | creates topics, and keeps their configs and partitions equal |
+//! | `survey` | reads the source for a round |
+//! | `run` | drives the lanes and the rounds, and reports |
+//! | `check` | finds what would break |
+//! | `promote` | makes mirrored topics ordinary ones |
+
+mod board;
+mod check;
+mod lane;
+mod promote;
+mod rewrite;
+mod rounds;
+mod run;
+mod source;
+mod survey;
+mod topics;
+
+pub use check::{Remark, Severity, check};
+pub use promote::{choose, promote, promote_without_source};
+pub use run::{Observer, RunOptions, run};
+pub use source::{Access, Source};
+pub use topics::{ConfigOverride, Selection, whole_name};

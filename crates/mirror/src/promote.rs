@@ -1,0 +1,123 @@
+//! Makes mirrored topics ordinary ones.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use bytes::Bytes;
+use regex::Regex;
+use tidelog_client::{Admin, Mirror, MirrorChange, MirrorTopic, PartitionCopy};
+use tidelog_types::{PartitionIndex, TopicId, TopicPartition};
+use tokio::time::{Instant, sleep};
+
+use crate::rewrite::Stretch;
+
+const POLL: Duration = Duration::from_millis(250);
+/// Time for which the partitions of a lost source are tried.
+const PATIENCE: Duration = Duration::from_secs(30);
+
+async fn find(admin: &Admin, name: &str, topics_of: Option<&str>) -> Result<(Mirror, Vec<MirrorTopic>)> {
+    let (all, topics) = admin.list_mirrors(topics_of).await?;
+    let mirror = all.into_iter().find(|mirror| mirror.name == name);
+    Ok((
+        mirror.with_context(|| format!("mirror {name} does not exist; see `tidelog mirror status`"))?,
+        topics,
+    ))
+}
+
+/// Returns a mirror, and those of its topics that match and are not promoted.
+pub async fn choose(admin: &Admin, name: &str, pattern: &Regex) -> Result<(Mirror, Vec<MirrorTopic>)> {
+    let (mirror, mut topics) = find(admin, name, Some(name)).await?;
+    topics.retain(|topic| !topic.is_promoted && pattern.is_match(topic.name.as_str()));
+    ensure!(
+        !topics.is_empty(),
+        "mirror {name} has no such topic left; see `tidelog mirror status {name}`"
+    );
+    Ok((mirror, topics))
+}
+
+async fn watch(admin: &Admin, name: &str, topics: &[MirrorTopic]) -> Result<u64> {
+    let change = MirrorChange::Watch(topics.iter().map(|topic| topic.topic_id).collect());
+    Ok(admin.alter_mirror(name, 0, &change).await?.watch_number)
+}
+
+/// Waits until the running mirror has all of these topics, and promotes them together. `show` gets
+/// the reason for waiting.
+pub async fn promote(
+    admin: &Admin,
+    name: &str,
+    topics: &[MirrorTopic],
+    mut show: impl FnMut(&str),
+) -> Result<()> {
+    let number = watch(admin, name, topics).await?;
+    loop {
+        let (mirror, _) = find(admin, name, None).await?;
+        let (report, watch_number) = (mirror.report.clone(), mirror.watch_number);
+        if !mirror.is_running() {
+            bail!(
+                "nothing was promoted, because mirror {name} is not running; start it, or use --source-is-lost"
+            );
+        }
+        match report.unsettled {
+            _ if report.watch_number < number && watch_number <= number => {
+                show("the mirror has not seen the request yet")
+            }
+            Some(reason) if watch_number == number => show(&reason),
+            _ => {
+                return Ok(admin
+                    .alter_mirror(name, 0, &MirrorChange::Promote(number))
+                    .await
+                    .map(drop)?);
+            }
+        }
+        sleep(POLL).await;
+    }
+}
+
+/// Ends the running mirror, leaves `skip` offsets of each partition unused, and then promotes.
+/// Otherwise new records would get offsets that readers of the source have already seen.
+pub async fn promote_without_source(
+    admin: &Admin,
+    old: &Mirror,
+    topics: &[MirrorTopic],
+    skip: u64,
+) -> Result<()> {
+    let mirror = admin
+        .alter_mirror(&old.name, 0, &MirrorChange::Begin(old.source_cluster_id.clone()))
+        .await?;
+    let partitions = topics.iter().flat_map(|topic| {
+        let place = |index| TopicPartition {
+            topic: topic.name.clone(),
+            partition: PartitionIndex(index),
+        };
+        (0..topic.partitions).map(move |index| (place(index), (topic.topic_id, None)))
+    });
+    // Each has its end, once that is read.
+    let (mut open, began): (BTreeMap<_, (TopicId, Option<u64>)>, _) = (partitions.collect(), Instant::now());
+    while !open.is_empty() {
+        let copies = open.iter().map(|(partition, (topic_id, end))| {
+            let fillers = end.map_or_else(Bytes::new, |end| {
+                let mut gap = Stretch::at(end);
+                gap.fill(end + skip + old.report.lag);
+                gap.into_bytes()
+            });
+            PartitionCopy::new(partition.clone(), *topic_id, fillers, 0)
+        });
+        for (partition, result) in admin.copy_batches(&mirror, copies.collect()).await {
+            let next = match (open.remove(&partition), result) {
+                (Some((topic_id, None)), Ok(end)) => Some((topic_id, Some(end))),
+                (Some((topic_id, _)), Err(_)) if began.elapsed() < PATIENCE => Some((topic_id, None)),
+                (_, result) => result
+                    .map(|_| None)
+                    .with_context(|| format!("nothing was promoted, because {partition} fails"))?,
+            };
+            open.extend(next.map(|next| (partition, next)));
+        }
+        sleep(POLL).await;
+    }
+    let number = watch(admin, &old.name, topics).await?;
+    Ok(admin
+        .alter_mirror(&old.name, 0, &MirrorChange::ForcePromotion(number))
+        .await
+        .map(drop)?)
+}

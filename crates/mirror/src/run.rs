@@ -1,0 +1,439 @@
+//! Drives the lanes and the rounds of a mirror, and reports to Tidelog.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail};
+use futures::{StreamExt as _, stream};
+use parking_lot::Mutex;
+use tidelog_client::{Admin, Mirror, MirrorChange, MirrorReport, OffsetAndMetadata};
+use tidelog_types::{ErrorCode, Printable, TopicName, TopicPartition, plural};
+use tokio::task::{AbortHandle, JoinSet};
+use tokio::time::{Instant, interval, sleep};
+
+use crate::lane::{self, Shared};
+use crate::rounds::{Commits, Offsets, Round, Rounds};
+use crate::source::Source;
+use crate::survey::Survey;
+use crate::topics::Selection;
+
+/// Time between the starts of two rounds. A promotion that waits shortens it.
+const ROUND: Duration = Duration::from_secs(5);
+const WATCHED_ROUND: Duration = Duration::from_secs(2);
+const TICK: Duration = Duration::from_millis(500);
+/// Time after which a failure of the rounds is reported.
+const GRACE: Duration = Duration::from_secs(10);
+const MAX_CONCURRENT_GROUPS: usize = 16;
+
+pub struct RunOptions {
+    pub name: String,
+    pub selection: Selection,
+    /// The most bytes that are read in a second.
+    pub rate: Option<u64>,
+    /// True to go on where the copy may lack records or tombstones.
+    pub accepts_gaps: bool,
+    /// True if records wait for [`Observer::copy_schemas`].
+    pub has_schemas: bool,
+}
+
+/// The program that runs a mirror.
+pub trait Observer {
+    /// Copies all schemas that the source has now.
+    fn copy_schemas(&self) -> impl Future<Output = Result<()>>;
+
+    fn show(&self, report: &MirrorReport, partition_count: usize);
+}
+
+/// The state of the rounds that a report shows.
+#[derive(Default)]
+struct Status {
+    /// The start of the last stored round.
+    stored: Option<Instant>,
+    failure: Option<(Instant, String)>,
+    topics: BTreeMap<TopicName, String>,
+    groups: BTreeMap<String, String>,
+    /// The groups without members that are further at Tidelog than at the source.
+    ahead: BTreeSet<String>,
+    watch: (u64, Option<String>),
+}
+
+/// Copies until another run takes over, or the future is dropped. Other failures are retried.
+pub async fn run(
+    admin: Admin,
+    mut source: Source,
+    options: RunOptions,
+    observer: &impl Observer,
+) -> Result<Infallible> {
+    let begin = MirrorChange::Begin(source.metadata().await?.cluster_id);
+    let shared = Arc::new(Shared {
+        mirror: admin.alter_mirror(&options.name, 0, &begin).await?,
+        admin,
+        board: Mutex::default(),
+        accepts_gaps: options.accepts_gaps,
+        rate: options.rate.map(|rate| (rate.max(1), Mutex::new(Instant::now()))),
+        fetched_bytes: AtomicU64::new(0),
+    });
+    let status = Mutex::new(Status::default());
+    let mut driver = Driver {
+        survey: Survey::new(source, Arc::clone(&shared), options.selection),
+        shared: &shared,
+        status: &status,
+        has_schemas: options.has_schemas,
+        began: Instant::now(),
+        rounds: Rounds::default(),
+        lanes: BTreeMap::new(),
+        tasks: JoinSet::new(),
+    };
+    tokio::select! {
+        result = driver.run(observer) => result,
+        result = report(&shared, &status, observer) => result,
+    }
+}
+
+struct Driver<'a> {
+    shared: &'a Arc<Shared>,
+    status: &'a Mutex<Status>,
+    survey: Survey,
+    has_schemas: bool,
+    began: Instant,
+    rounds: Rounds,
+    lanes: BTreeMap<Arc<str>, AbortHandle>,
+    tasks: JoinSet<()>,
+}
+
+impl Driver<'_> {
+    async fn run(&mut self, observer: &impl Observer) -> Result<Infallible> {
+        let (mut last, mut mirror) = (None::<Instant>, self.shared.mirror.clone());
+        loop {
+            let pause = if mirror.watched.is_empty() && self.status.lock().failure.is_none() {
+                ROUND
+            } else {
+                WATCHED_ROUND
+            };
+            if last.is_none_or(|at| at.elapsed() >= pause) {
+                last = Some(Instant::now());
+                let result = self.begin_round(&mut mirror, observer).await;
+                let mut status = self.status.lock();
+                let since = status
+                    .failure
+                    .as_ref()
+                    .map_or_else(Instant::now, |(since, _)| *since);
+                status.failure = result
+                    .err()
+                    .map(|error| (since, format!("rounds stand still: {error:#}")));
+                status.topics.clone_from(&self.survey.problems);
+            }
+            self.store_round().await;
+            let unsettled = self.unsettled(&mirror);
+            self.status.lock().watch = (mirror.watch_number, unsettled);
+            if let Some(Err(error)) = self.tasks.try_join_next()
+                && error.is_panic()
+            {
+                bail!("the mirror has failed: {error}; run it again");
+            }
+            sleep(TICK).await;
+        }
+    }
+
+    async fn begin_round(&mut self, mirror: &mut Mirror, observer: &impl Observer) -> Result<()> {
+        let (all, _) = self.shared.admin.list_mirrors(None).await?;
+        *mirror = all
+            .into_iter()
+            .find(|one| one.name == mirror.name)
+            .context("Tidelog no longer has this mirror")?;
+        let (ends, round) = self.survey.take(mirror, self.began.elapsed()).await?;
+        self.start_lanes();
+        // Each record below these ends has a schema that the source already had.
+        if self.has_schemas {
+            observer
+                .copy_schemas()
+                .await
+                .context("the schemas cannot be copied")?;
+        }
+        for (partition, own) in self.shared.board.lock().iter_mut() {
+            own.limit = if self.has_schemas {
+                ends.get(partition).copied().unwrap_or(own.limit)
+            } else {
+                u64::MAX
+            };
+        }
+        self.find_readers().await?;
+        self.rounds.add(round?);
+        Ok(())
+    }
+
+    fn start_lanes(&mut self) {
+        let source = &self.survey.source;
+        let is_gone =
+            |address: &Arc<str>, _: &mut AbortHandle| source.brokers.values().all(|known| known != address);
+        self.lanes
+            .extract_if(.., is_gone)
+            .for_each(|(_, lane)| lane.abort());
+        for address in source.brokers.values() {
+            let start = || {
+                self.tasks.spawn(lane::run(
+                    Arc::clone(self.shared),
+                    source.sibling(),
+                    Arc::clone(address),
+                ))
+            };
+            self.lanes.entry(Arc::clone(address)).or_insert_with(start);
+        }
+    }
+
+    /// Finds out whether a group at Tidelog reads a partition that the source's retention has
+    /// overtaken. Asking costs a call for each group, so it is not known at other times.
+    async fn find_readers(&self) -> Result<()> {
+        let (admin, mut read) = (&self.shared.admin, BTreeSet::new());
+        let is_needed = self
+            .shared
+            .board
+            .lock()
+            .values()
+            .any(|own| own.copied > 0 && own.start > Some(own.copied));
+        if is_needed {
+            for group in admin
+                .list_groups()
+                .await?
+                .groups
+                .iter()
+                .filter(|group| group.members > 0)
+            {
+                read.extend(
+                    admin
+                        .group_offsets(&group.group_id)
+                        .await?
+                        .into_iter()
+                        .map(|one| one.partition.topic),
+                );
+            }
+        }
+        for (partition, own) in self.shared.board.lock().iter_mut() {
+            own.has_readers = !is_needed || read.contains(&partition.topic);
+        }
+        Ok(())
+    }
+
+    async fn store_round(&mut self) {
+        let reached = {
+            let board = self.shared.board.lock();
+            self.rounds
+                .take_reached(|partition, end| board.get(partition).is_none_or(|own| own.has_reached(end)))
+        };
+        let Some(round) = reached else { return };
+        // After a failure, all groups count as unknown, which only costs calls.
+        let here = self
+            .shared
+            .admin
+            .list_groups()
+            .await
+            .into_iter()
+            .flat_map(|all| all.groups);
+        let here: BTreeMap<_, _> = here.map(|group| (group.group_id, group.members)).collect();
+        self.rounds.review(&round, |group| here.contains_key(group));
+        self.status
+            .lock()
+            .ahead
+            .retain(|group| here.get(group) == Some(&0));
+        let (this, own) = (&*self, &round);
+        let one = async |(group, commits): (&String, &Commits)| {
+            (group.clone(), this.commit(group, commits, own).await)
+        };
+        let results: Vec<_> = stream::iter(&round.groups)
+            .map(one)
+            .buffer_unordered(MAX_CONCURRENT_GROUPS)
+            .collect()
+            .await;
+        let mut failures = BTreeMap::new();
+        for (group, result) in results {
+            match result {
+                Ok(news) => self.rounds.note_handled(&group, news, round.began),
+                Err(error) => drop(failures.insert(
+                    group,
+                    format!("{error}; if that lasts, leave the group out with --groups"),
+                )),
+            }
+        }
+        let mut status = self.status.lock();
+        // A trim must not overtake a group whose offsets are old.
+        if failures.is_empty() {
+            for (partition, own) in self.shared.board.lock().iter_mut() {
+                own.trim.0 = round.starts.get(partition).copied().unwrap_or(0);
+            }
+            (self.rounds.stored, status.stored) = (Some(round.began), Some(self.began + round.began));
+        }
+        status.groups = failures;
+    }
+
+    /// Stores a group's offsets, and returns those that are handled.
+    async fn commit(&self, group: &str, source: &Commits, round: &Round) -> tidelog_client::Result<Commits> {
+        let (admin, mut news) = (&self.shared.admin, self.rounds.news(group, source, round.began));
+        news.retain(|partition, _| round.ends.contains_key(partition));
+        if news.is_empty() {
+            return Ok(news);
+        }
+        let here: Offsets = match admin.describe_group(group).await {
+            Ok(own) if !own.members.is_empty() => return Ok(Commits::new()),
+            Ok(own) => own
+                .offsets
+                .into_iter()
+                .map(|one| (one.partition, one.offset))
+                .collect(),
+            Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => Offsets::new(),
+            Err(error) => return Err(error),
+        };
+        let with_id = |(partition, (offset, metadata))| {
+            let mut commit = OffsetAndMetadata::new(offset);
+            commit.metadata = metadata;
+            let topic_id = self.shared.board.lock().get(&partition)?.topic_id;
+            Some((partition, topic_id, commit))
+        };
+        let commits: Vec<_> = self
+            .rounds
+            .commits(group, &news, &here)
+            .into_iter()
+            .filter_map(with_id)
+            .collect();
+        let is_ahead =
+            |(partition, (offset, _)): (&TopicPartition, &(u64, String))| here.get(partition) > Some(offset);
+        let lowered = commits
+            .iter()
+            .filter(|(partition, _, commit)| here.get(partition) > Some(&commit.offset));
+        if news.iter().filter(|one| is_ahead(*one)).count() > lowered.count() {
+            self.status.lock().ahead.insert(group.to_owned());
+        }
+        if !commits.is_empty() {
+            admin.commit_copied_offsets(group, commits).await?;
+        }
+        Ok(news)
+    }
+
+    /// Returns the reason why the watched topics cannot be promoted yet.
+    fn unsettled(&self, mirror: &Mirror) -> Option<String> {
+        let (board, status) = (self.shared.board.lock(), self.status.lock());
+        let mut watched = board
+            .iter()
+            .filter(|(_, own)| mirror.watched.contains(&own.topic_id));
+        if let Some((_, failure)) = &status.failure {
+            return Some(failure.clone());
+        }
+        let troubled = watched
+            .clone()
+            .find_map(|(partition, _)| status.topics.get_key_value(&partition.topic));
+        if let Some((topic, problem)) = troubled {
+            return Some(format!("topic {topic}: {problem}"));
+        }
+        if let Some((partition, problem)) = watched
+            .clone()
+            .find_map(|(partition, own)| Some((partition, own.problem()?)))
+        {
+            return Some(format!("{partition}: {problem}"));
+        }
+        if !self.rounds.stands_still(mirror.watch_number) || watched.any(|(_, own)| own.copied > own.end) {
+            return Some(
+                "the topics have not stood still at the source for three rounds; stop their producers"
+                    .to_owned(),
+            );
+        }
+        if self.rounds.is_settled(mirror.watch_number) {
+            return None;
+        }
+        let laggard = self
+            .rounds
+            .laggard(|partition, end| board.get(partition).is_none_or(|own| own.has_reached(end)));
+        Some(laggard.map_or_else(
+            || "the groups' offsets are not stored yet".to_owned(),
+            |partition| format!("{partition} is behind, or has an open transaction"),
+        ))
+    }
+}
+
+/// Reports apart from the rounds, because a source that hangs can hold those up.
+async fn report(shared: &Shared, status: &Mutex<Status>, observer: &impl Observer) -> Result<Infallible> {
+    let (mut ticks, mut last) = (interval(TICK), (Instant::now(), MirrorReport::default(), 0));
+    loop {
+        ticks.tick().await;
+        let (mut report, count) = describe(shared, &status.lock());
+        let (seconds, old) = (last.0.elapsed().as_secs_f64(), &last.1);
+        let is_news = (report.watch_number, &report.unsettled, count)
+            != (old.watch_number, &old.unsettled, last.2)
+            || report.round_age.is_some() != old.round_age.is_some();
+        if !is_news && seconds < ROUND.as_secs_f64() {
+            continue;
+        }
+        report.gain = (old.lag.saturating_sub(report.lag) as f64 / seconds) as u64;
+        report.bytes_per_second = (shared.fetched_bytes.swap(0, Ordering::Relaxed) as f64 / seconds) as u64;
+        let (Mirror { name, epoch, .. }, change) = (&shared.mirror, MirrorChange::Report(report.clone()));
+        last = (Instant::now(), report.clone(), count);
+        match shared.admin.alter_mirror(name, *epoch, &change).await {
+            Err(error) if error.code() == Some(ErrorCode::ProducerFenced) => return Err(error.into()),
+            Err(error) => report
+                .problems
+                .insert(0, format!("Tidelog does not take the report: {error}")),
+            Ok(_) => {}
+        }
+        observer.show(&report, count);
+    }
+}
+
+fn describe(shared: &Shared, status: &Status) -> (MirrorReport, usize) {
+    let (board, mut report, mut topics) = (
+        shared.board.lock(),
+        MirrorReport::default(),
+        status.topics.clone(),
+    );
+    let mut skipped = BTreeMap::<_, u64>::new();
+    for (partition, own) in board.iter() {
+        report.lag += own.end.saturating_sub(if own.copied > 0 {
+            own.copied
+        } else {
+            own.start.unwrap_or(0)
+        });
+        if let Some(problem) = own.problem() {
+            topics
+                .entry(partition.topic.clone())
+                .or_insert_with(|| format!("partition {}: {problem}", partition.partition));
+        }
+        if own.skipped > 0 {
+            *skipped.entry(&partition.topic).or_default() += own.skipped;
+        }
+    }
+    let failure = status
+        .failure
+        .iter()
+        .filter(|(since, _)| since.elapsed() >= GRACE)
+        .map(|(_, text)| text.clone());
+    let gaps = skipped.iter().map(|(topic, count)| {
+        format!(
+            "topic {topic}: the source deleted {} before they were copied",
+            plural(*count as usize, "offset")
+        )
+    });
+    report.problems = failure
+        .chain(
+            topics
+                .iter()
+                .map(|(topic, problem)| format!("topic {topic}: {problem}")),
+        )
+        .chain(
+            status
+                .groups
+                .iter()
+                .map(|(group, problem)| format!("group {}: {problem}", Printable(group))),
+        )
+        .chain(status.ahead.iter().map(|group| {
+            format!(
+                "group {}: it is further at Tidelog than at the source, and would skip records; unless it has moved, \
+                 delete it at Tidelog",
+                Printable(group)
+            )
+        }))
+        .chain(gaps)
+        .collect();
+    report.round_age = status.stored.map(|at| at.elapsed());
+    (report.watch_number, report.unsettled) = status.watch.clone();
+    (report, board.len())
+}

@@ -1,0 +1,324 @@
+//! Reads the source for one round, and puts its topics, leaders and ends on the board.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Result, anyhow, ensure};
+use futures::{StreamExt as _, stream};
+use tidelog_client::{Mirror, MirrorTopic};
+use tidelog_types::{PartitionIndex, Printable, TopicName, TopicPartition};
+use tokio::time::Instant;
+
+use crate::board::Progress;
+use crate::lane::Shared;
+use crate::rounds::{Commits, Offsets, Round};
+use crate::source::{Edge, Metadata, Place, Source};
+use crate::topics::{self, Selection, TargetConfigs};
+
+/// Time between two readings of all configs.
+const CONFIG_INTERVAL: Duration = Duration::from_secs(30);
+/// Minimum lag that counts as too long for tombstones. Any restart would exceed a shorter one.
+pub(crate) const MIN_TOMBSTONE_TIME: Duration = Duration::from_hours(1);
+const MAX_CONCURRENT_CHANGES: usize = 8;
+
+pub(crate) struct Survey {
+    pub(crate) source: Source,
+    shared: Arc<Shared>,
+    selection: Selection,
+    /// The time up to which an earlier run has copied.
+    resumed: Instant,
+    configs: BTreeMap<TopicName, TargetConfigs>,
+    configs_read: Option<Instant>,
+    /// The ends at which topics were promoted during this run.
+    promoted: Offsets,
+    /// The topics that were promoted. One that is deleted at Tidelog must not come back.
+    released: BTreeSet<TopicName>,
+    /// The cause for each topic that cannot be followed.
+    pub(crate) problems: BTreeMap<TopicName, String>,
+}
+
+impl Survey {
+    pub(crate) fn new(source: Source, shared: Arc<Shared>, selection: Selection) -> Self {
+        let (now, age) = (Instant::now(), shared.mirror.report.round_age.unwrap_or_default());
+        Self {
+            source,
+            shared,
+            selection,
+            resumed: now.checked_sub(age).unwrap_or(now),
+            configs: BTreeMap::new(),
+            configs_read: None,
+            promoted: Offsets::new(),
+            released: BTreeSet::new(),
+            problems: BTreeMap::new(),
+        }
+    }
+
+    /// Returns the ends that the source has, and a round if it has given all that one needs.
+    /// `mirror` is the state at Tidelog, as it was before this call.
+    pub(crate) async fn take(
+        &mut self,
+        mirror: &Mirror,
+        began: Duration,
+    ) -> Result<(Offsets, Result<Round>)> {
+        // Groups come first, so that each topic which they have written to is found afterwards.
+        let groups = self.groups().await;
+        let metadata = self.source.metadata().await?;
+        ensure!(
+            metadata.cluster_id == mirror.source_cluster_id,
+            "the source now has the cluster id {}; check its address",
+            Printable(&metadata.cluster_id)
+        );
+        let copies = self.follow(&metadata, !mirror.watched.is_empty()).await?;
+        let places = self.place(&metadata, &copies);
+        let starts = self.source.offsets(&places, Edge::Start).await;
+        let ends = self.source.offsets(&places, Edge::End).await;
+        let (mut round, mut missing) = (
+            Round {
+                began,
+                ..Round::default()
+            },
+            None,
+        );
+        for (partition, own) in self.shared.board.lock().iter_mut() {
+            let cause = match (starts.get(partition), ends.get(partition)) {
+                (Some(Ok(start)), Some(Ok(end))) if start <= end => {
+                    (own.start, own.end) = (Some(*start), *end);
+                    round.starts.insert(partition.clone(), *start);
+                    round.ends.insert(partition.clone(), *end);
+                    self.check_tombstones(partition, own);
+                    continue;
+                }
+                (Some(Err(error)), _) | (_, Some(Err(error))) => error.to_string(),
+                _ => self
+                    .problems
+                    .get(&partition.topic)
+                    .map_or("it has no leader at the source", |text| text)
+                    .to_owned(),
+            };
+            missing.get_or_insert_with(|| anyhow!("{partition}: {cause}"));
+        }
+        if copies.is_empty() && self.problems.is_empty() && self.released.is_empty() {
+            missing = Some(anyhow!(
+                "no topic matches; check --topics, and the login's rights at the source"
+            ));
+        }
+        // A group may have written to such a topic.
+        if let Some(name) = self.problems.keys().find(|name| !copies.contains_key(*name)) {
+            missing.get_or_insert_with(|| {
+                anyhow!("topic {name} is not copied; cure that, or leave it out with --topics")
+            });
+        }
+        round.copies = copies.values().map(|copy| copy.topic_id).collect();
+        for (partition, copied) in &self.promoted {
+            if let Some(Ok(end)) = ends
+                .get(partition)
+                .filter(|end| end.as_ref().is_ok_and(|end| end > copied))
+            {
+                let text = format!(
+                    "the source has got the offsets {copied} to {} of partition {} after the promotion, and Tidelog \
+                     lacks them; stop that producer, and send its records again",
+                    end - 1,
+                    partition.partition
+                );
+                self.problems.insert(partition.topic.clone(), text);
+            }
+        }
+        let watched = |topic: &TopicName| {
+            copies
+                .get(topic)
+                .is_some_and(|copy| mirror.watched.contains(&copy.topic_id))
+        };
+        let own = round
+            .ends
+            .iter()
+            .filter(|(partition, _)| watched(&partition.topic));
+        round.watch = (
+            mirror.watch_number,
+            own.map(|(partition, end)| (partition.clone(), *end)).collect(),
+        );
+        let ends = round.ends.clone();
+        let whole = missing
+            .map_or(groups, Err)
+            .map(|groups| Round { groups, ..round });
+        Ok((ends, whole))
+    }
+
+    async fn groups(&mut self) -> Result<BTreeMap<String, Commits>> {
+        let mut all = BTreeMap::new();
+        for group in self.source.groups().await? {
+            if self.selection.groups.is_match(&group.name) && group.kind != "share" {
+                let own = self.source.group_offsets(&group).await;
+                let own = own.map_err(|error| anyhow!("group {}: {error}", Printable(&group.name)))?;
+                let commits = own
+                    .into_iter()
+                    .map(|(partition, offset, metadata)| (partition, (offset, metadata)));
+                all.insert(group.name, commits.collect());
+            }
+        }
+        Ok(all)
+    }
+
+    async fn copies(&self) -> Result<BTreeMap<TopicName, MirrorTopic>> {
+        let (_, all) = self
+            .shared
+            .admin
+            .list_mirrors(Some(&self.shared.mirror.name))
+            .await?;
+        Ok(all.into_iter().map(|copy| (copy.name.clone(), copy)).collect())
+    }
+
+    /// Creates and changes the copies, and returns them. One that exists is followed even if the
+    /// selection no longer has it.
+    async fn follow(
+        &mut self,
+        metadata: &Metadata,
+        is_watched: bool,
+    ) -> Result<BTreeMap<TopicName, MirrorTopic>> {
+        let copies = self.copies().await?;
+        self.released.extend(
+            copies
+                .values()
+                .filter(|copy| copy.is_promoted)
+                .map(|copy| copy.name.clone()),
+        );
+        let is_due = is_watched || self.configs_read.is_none_or(|at| at.elapsed() >= CONFIG_INTERVAL);
+        let (mut wanted, mut problems) = (Vec::new(), BTreeMap::new());
+        for (name, topic) in &metadata.topics {
+            if copies.get(name).map_or_else(
+                || self.selection.takes(name, topic.as_ref().ok()) && !self.released.contains(name),
+                |copy| !copy.is_promoted,
+            ) {
+                match topic {
+                    Ok(topic) => wanted.push((name, topic)),
+                    Err(error) => drop(problems.insert(name.clone(), error.to_string())),
+                }
+            }
+        }
+        self.configs.retain(|name, _| copies.contains_key(name));
+        let unread = wanted
+            .iter()
+            .filter(|(name, _)| is_due || !self.configs.contains_key(*name));
+        let read = self
+            .source
+            .topic_configs(&unread.map(|(name, _)| name.as_str()).collect::<Vec<_>>())
+            .await?;
+        self.configs_read = is_due.then(Instant::now).or(self.configs_read);
+        let one = async |(name, topic)| {
+            let source = read
+                .get(TopicName::as_str(name))
+                .map(Result::as_ref)
+                .transpose()
+                .map_err(Clone::clone)?;
+            let configs = source.map(|source| self.selection.configs(name, source));
+            let configs = configs.filter(|configs| self.configs.get(name) != Some(configs));
+            let target = (&self.shared.admin, &self.shared.mirror);
+            let has_changed =
+                topics::follow(target, (name, topic), copies.get(name), configs.as_ref()).await?;
+            anyhow::Ok((has_changed, configs))
+        };
+        let results: Vec<_> = stream::iter(wanted.clone())
+            .map(one)
+            .buffered(MAX_CONCURRENT_CHANGES)
+            .collect()
+            .await;
+        let mut has_changed = false;
+        for ((name, _), result) in wanted.into_iter().zip(results) {
+            match result {
+                Ok((is_new, configs)) => {
+                    has_changed |= is_new;
+                    self.configs
+                        .extend(configs.map(|configs| (name.clone(), configs)));
+                }
+                Err(error) => {
+                    self.configs.remove(name);
+                    problems.insert(name.clone(), format!("{error:#}"));
+                }
+            }
+        }
+        for copy in copies
+            .values()
+            .filter(|copy| !copy.is_promoted && !metadata.topics.contains_key(&copy.name))
+        {
+            let text = format!(
+                "the source has deleted it, or hides it; delete the copy, or promote it with --source-is-lost --topics {}",
+                copy.name
+            );
+            problems.insert(copy.name.clone(), text);
+        }
+        self.problems = problems;
+        if has_changed {
+            self.copies().await
+        } else {
+            Ok(copies)
+        }
+    }
+
+    /// Updates the board's partitions and leaders. Returns those whose offsets must be read.
+    fn place(&mut self, metadata: &Metadata, copies: &BTreeMap<TopicName, MirrorTopic>) -> Vec<Place> {
+        let (mut board, mut places) = (self.shared.board.lock(), Vec::new());
+        board.retain(|partition, own| {
+            let copy = copies
+                .get(&partition.topic)
+                .filter(|copy| copy.topic_id == own.topic_id);
+            if copy.is_some_and(|copy| copy.is_promoted) {
+                self.promoted.insert(partition.clone(), own.copied);
+            }
+            copy.is_some_and(|copy| !copy.is_promoted)
+        });
+        let promoted: BTreeSet<_> = self.promoted.keys().map(|partition| &partition.topic).collect();
+        for (name, copy) in copies
+            .iter()
+            .filter(|(name, copy)| !copy.is_promoted || promoted.contains(name))
+        {
+            let source = metadata.topics.get(name).and_then(|topic| topic.as_ref().ok());
+            let leaders = source
+                .filter(|source| source.id == copy.source_topic_id)
+                .map_or(&[][..], |own| &own.leaders);
+            // A partition that the copy still lacks holds up the rounds.
+            for index in 0..leaders.len().max(copy.partitions as usize) {
+                let partition = TopicPartition {
+                    topic: name.clone(),
+                    partition: PartitionIndex(index as u32),
+                };
+                let leader = leaders.get(index).cloned().flatten();
+                let topic_id = copy.source_topic_id;
+                places.extend(leader.clone().map(|leader| Place {
+                    partition: partition.clone(),
+                    topic_id,
+                    leader,
+                }));
+                if !copy.is_promoted {
+                    let new = || Progress::new(copy.topic_id, topic_id, self.resumed);
+                    let own = board.entry(partition).or_insert_with(new);
+                    let policy = self
+                        .configs
+                        .get(name)
+                        .and_then(|configs| configs.get("cleanup.policy"));
+                    own.is_compacted = policy.is_none_or(|policy| policy.contains("compact"));
+                    own.set_leader(leader);
+                }
+            }
+        }
+        places
+    }
+
+    /// Stops a compacted partition whose source may have removed a tombstone that is not copied.
+    fn check_tombstones(&self, partition: &TopicPartition, own: &mut Progress) {
+        let now = Instant::now();
+        if let Some((_, at)) = own.aim.take_if(|(end, _)| own.copied >= *end) {
+            own.caught_up = at;
+        }
+        own.aim.get_or_insert((own.end, now));
+        if own.has_reached(own.end) {
+            own.caught_up = now;
+        }
+        let kept = self
+            .configs
+            .get(&partition.topic)
+            .and_then(|configs| configs.get("delete.retention.ms")?.parse().ok());
+        let is_late =
+            kept.is_some_and(|ms| now - own.caught_up > Duration::from_millis(ms).max(MIN_TOMBSTONE_TIME));
+        own.may_miss_tombstones = is_late && own.is_compacted && !self.shared.accepts_gaps;
+    }
+}

@@ -1,0 +1,148 @@
+//! Chooses the topics to copy, and keeps their partitions and configs equal to the source's.
+
+use std::collections::BTreeMap;
+use std::str::FromStr;
+
+use anyhow::{Result, bail};
+use regex::Regex;
+use tidelog_client::{Admin, ConfigChange, Mirror, MirrorChange, MirrorTopic, NewTopic};
+use tidelog_types::TopicName;
+
+use crate::source::{Configs, SourceTopic};
+
+/// The configs that are copied. Kafka's defaults of others would weaken acknowledgements, or take a
+/// topic out of the bucket.
+const COPIED: [&str; 12] = [
+    "cleanup.policy",
+    "delete.retention.ms",
+    "key.schema.validation",
+    "max.compaction.lag.ms",
+    "max.message.bytes",
+    "message.id.window.ms",
+    "message.timestamp.type",
+    "min.cleanable.dirty.ratio",
+    "min.compaction.lag.ms",
+    "retention.bytes",
+    "retention.ms",
+    "value.schema.validation",
+];
+
+pub(crate) type TargetConfigs = BTreeMap<String, String>;
+
+/// The part of a source that is copied.
+#[derive(Debug, Clone)]
+pub struct Selection {
+    pub topics: Regex,
+    pub groups: Regex,
+    pub configs: Vec<ConfigOverride>,
+}
+
+/// `[TOPIC:]KEY=VALUE`, which replaces the source's value.
+#[derive(Debug, Clone)]
+pub struct ConfigOverride {
+    topic: Option<String>,
+    key: String,
+    value: String,
+}
+
+impl FromStr for ConfigOverride {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let (name, value) = text.split_once('=').ok_or("write KEY=VALUE or TOPIC:KEY=VALUE")?;
+        let (topic, key) = name
+            .split_once(':')
+            .map_or((None, name), |(topic, key)| (Some(topic.to_owned()), key));
+        Ok(Self {
+            topic,
+            key: key.to_owned(),
+            value: value.to_owned(),
+        })
+    }
+}
+
+/// Parses a pattern that must match a whole name.
+pub fn whole_name(pattern: &str) -> Result<Regex, regex::Error> {
+    Regex::new(pattern).and_then(|_| Regex::new(&format!("^(?:{pattern})$")))
+}
+
+impl Selection {
+    pub(crate) fn takes(&self, name: &TopicName, topic: Option<&SourceTopic>) -> bool {
+        let is_internal = name.as_str().starts_with("__") || topic.is_some_and(|topic| topic.is_internal);
+        !is_internal && self.topics.is_match(name.as_str())
+    }
+
+    pub(crate) fn configs(&self, name: &TopicName, source: &Configs) -> TargetConfigs {
+        let copied = source
+            .iter()
+            .filter(|(key, (value, _))| is_copied(key) && !value.is_empty());
+        let mut all: TargetConfigs = copied
+            .map(|(key, (value, _))| (key.clone(), value.clone()))
+            .collect();
+        // Kafka keeps a topic without any policy for ever.
+        if source
+            .get("cleanup.policy")
+            .is_some_and(|(policy, _)| policy.is_empty())
+        {
+            all.extend(["retention.ms", "retention.bytes"].map(|key| (key.to_owned(), "-1".to_owned())));
+        }
+        for wanted in [None, Some(name.as_str())] {
+            let own = self.configs.iter().filter(|one| one.topic.as_deref() == wanted);
+            all.extend(own.map(|one| (one.key.clone(), one.value.clone())));
+        }
+        all
+    }
+}
+
+pub(crate) fn is_copied(key: &str) -> bool {
+    COPIED.contains(&key)
+}
+
+pub(crate) fn new_topic(name: &TopicName, source: &SourceTopic, configs: &TargetConfigs) -> NewTopic {
+    let topic = NewTopic::new(name.as_str()).partitions(source.leaders.len() as u32);
+    configs
+        .iter()
+        .fold(topic, |topic, (key, value)| topic.config(key, value))
+}
+
+/// Creates the copy of a topic, or changes it. Returns true if the list of topics has changed.
+/// `configs` is `None` if they are as they were.
+pub(crate) async fn follow(
+    (admin, mirror): (&Admin, &Mirror),
+    (name, source): (&TopicName, &SourceTopic),
+    copy: Option<&MirrorTopic>,
+    configs: Option<&TargetConfigs>,
+) -> Result<bool> {
+    let alter = async |change| {
+        admin
+            .alter_mirror(&mirror.name, mirror.epoch, &change)
+            .await
+            .map(|_| true)
+    };
+    let Some(copy) = copy else {
+        let Some(configs) = configs else { return Ok(false) };
+        return Ok(alter(MirrorChange::CreateTopic(
+            new_topic(name, source, configs),
+            source.id,
+        ))
+        .await?);
+    };
+    if copy.source_topic_id != source.id {
+        bail!(
+            "it was created again at the source; only the copy has the old records now, so save them, and delete it to copy the new topic"
+        );
+    }
+    let count = source.leaders.len() as u32;
+    let has_grown = count > copy.partitions && alter(MirrorChange::Grow(copy.topic_id, count)).await?;
+    if let Some(configs) = configs {
+        let own = admin.describe_topic(name.as_str()).await?.configs;
+        let others = configs.iter().filter(|(key, value)| own.get(*key) != Some(value));
+        let change = others.fold(ConfigChange::default(), |change, (key, value)| {
+            change.set(key, value)
+        });
+        if change != ConfigChange::default() {
+            admin.alter_topic_configs(name.as_str(), change).await?;
+        }
+    }
+    Ok(has_grown)
+}
