@@ -223,6 +223,22 @@ const EXAMPLES: &[(&str, &str)] = &[
   tidelog policy delete cap --vhost shop --operator --yes",
     ),
     (
+        "mirror check",
+        "  tidelog mirror check --from kafka-1:9092
+  tidelog mirror check --from kafka-1:9093 --from-config client.properties --from-certs kafka-certs",
+    ),
+    (
+        "mirror run",
+        "  tidelog mirror run old --from kafka-1:9092
+  tidelog mirror run old --from kafka-1:9092 --topics 'orders.*' --rate 50MiB",
+    ),
+    ("mirror status", "  tidelog mirror status\n  tidelog mirror status old -o json"),
+    (
+        "mirror promote",
+        "  tidelog mirror promote old --topics 'orders.*'
+  tidelog mirror promote old --source-is-lost --yes",
+    ),
+    (
         "exchange list",
         "  tidelog exchange list
   tidelog exchange list --vhost shop -o json",

@@ -17,6 +17,7 @@ mod exchange;
 mod group;
 mod log;
 mod log_outcomes;
+mod mirror;
 mod policy;
 mod produce;
 mod queue;
@@ -68,6 +69,9 @@ pub(crate) enum Command {
     /// Manage policies, which give limits and dead letters to AMQP's queues by their names
     #[command(subcommand)]
     Policy(policy::Command),
+    /// Check a running Kafka, and copy its topics and groups with their offsets
+    #[command(subcommand)]
+    Mirror(mirror::Command),
     /// List, describe and abort transactions
     #[command(subcommand)]
     Transaction(transaction::Command),
@@ -129,6 +133,7 @@ pub(crate) fn run(command: &Command) -> Result<()> {
         Command::Group(command) => group::run(command),
         Command::Queue(command) => queue::run(command),
         Command::Exchange(command) => exchange::run(command),
+        Command::Mirror(command) => mirror::run(command),
         Command::Policy(command) => policy::run(command),
         Command::Transaction(command) => transaction::run(command),
         Command::Schema(command) => schema::run(command),

@@ -12,7 +12,7 @@ use tidelog_client::{
 };
 
 /// The number of versions after which Confluent's registry ends a list without saying so.
-const PAGE_SIZE: usize = 1000;
+pub(super) const PAGE_SIZE: usize = 1000;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]

@@ -5,6 +5,7 @@ mod files;
 mod merging;
 mod naming;
 mod register;
+mod registry;
 mod settings;
 mod transfer;
 mod versions;
@@ -13,6 +14,7 @@ use anyhow::Result;
 use clap::{Args, Subcommand};
 use tidelog_broker_server::Compiler;
 
+pub(super) use self::registry::{Registry, skip_ids};
 use super::{Effect, run_interruptible};
 use crate::args::ConnectFlags;
 use crate::output::OutputFlag;

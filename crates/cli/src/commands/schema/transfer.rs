@@ -1,5 +1,6 @@
 //! `tidelog schema export` and `import`
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
@@ -40,7 +41,7 @@ pub(crate) struct ImportFlags {
     common: CommonFlags,
 }
 
-async fn all_versions(admin: &Admin) -> Result<Vec<SubjectVersion>> {
+pub(super) async fn all_versions(admin: &Admin) -> Result<Vec<SubjectVersion>> {
     let filter = SchemaFilter {
         with_deleted: true,
         with_text: true,
@@ -110,19 +111,29 @@ fn read_all(files: &[PathBuf]) -> Result<Entries> {
     Ok(entries)
 }
 
-/// Goes on after a refused version. Repeating an import changes nothing.
-pub(super) async fn import(flags: &ImportFlags, mut entries: Entries) -> Result<()> {
-    let admin = flags.common.connect.admin().await?;
-    let present = all_versions(&admin)
-        .await?
-        .into_iter()
-        .map(VersionEntry::try_from);
-    for ((subject, old), new) in merge(&mut entries.versions, &present.collect::<Result<Vec<_>, _>>()?) {
+pub(super) async fn import(flags: &ImportFlags, entries: Entries) -> Result<()> {
+    let total = store(&flags.common.connect.admin().await?, entries).await?;
+    let sentence = format!("imported {}", plural(total, "version"));
+    output::done(flags.common.output.output, &json!({"versions": total}), &sentence)
+}
+
+/// Returns the number of versions. Goes on after a refused one. Repeating it changes nothing.
+pub(super) async fn store(admin: &Admin, mut entries: Entries) -> Result<usize> {
+    let present = all_versions(admin).await?.into_iter().map(VersionEntry::try_from);
+    let present = present.collect::<Result<Vec<_>, _>>()?;
+    let known: BTreeMap<_, _> = present
+        .iter()
+        .map(|one| (one.place(), (one.id, &one.schema, one.is_live())))
+        .collect();
+    for ((subject, old), new) in merge(&mut entries.versions, &present) {
         report!("version {old} of {subject} keeps its id as version {new}, because its number is taken");
     }
     entries.sort();
     let (total, mut refused) = (entries.versions.len(), 0);
     for (index, entry) in entries.versions.into_iter().enumerate() {
+        if known.get(&entry.place()) == Some(&(entry.id, &entry.schema, entry.is_live())) {
+            continue;
+        }
         let name = format!("version {} of {}", entry.version, entry.subject);
         let mut schema = NewSchema::new(
             entry.subject.as_str(),
@@ -172,6 +183,5 @@ pub(super) async fn import(flags: &ImportFlags, mut entries: Entries) -> Result<
             .set_schema_settings(entry.subject.as_ref().map(Subject::as_str), settings, false)
             .await?;
     }
-    let sentence = format!("imported {}", plural(total, "version"));
-    output::done(flags.common.output.output, &json!({"versions": total}), &sentence)
+    Ok(total)
 }

@@ -1,0 +1,120 @@
+//! `tidelog mirror status`
+
+use std::time::Duration;
+
+use anyhow::Result;
+use bytesize::ByteSize;
+use clap::Args;
+use serde_json::{Value, json};
+use tidelog_client::{Mirror, MirrorReport, MirrorTopic};
+use tidelog_toolkit::units::rough_duration;
+
+use crate::args::ConnectFlags;
+use crate::exit::{Exit, Failure};
+use crate::output::{self, Columns, OutputFlag};
+
+/// Flags of `tidelog mirror status`.
+#[derive(Debug, Args)]
+pub(crate) struct Flags {
+    /// Show only this mirror, with its topics
+    mirror: Option<String>,
+    #[command(flatten)]
+    output: OutputFlag,
+    #[command(flatten)]
+    connect: ConnectFlags,
+}
+
+pub(super) async fn run(flags: &Flags) -> Result<()> {
+    let (mut all, topics) = flags
+        .connect
+        .admin()
+        .await?
+        .list_mirrors(flags.mirror.as_deref())
+        .await?;
+    if let Some(name) = &flags.mirror {
+        all.retain(|mirror| mirror.name == *name);
+        if all.is_empty() {
+            let text = format!("mirror {name:?} does not exist; `tidelog mirror status` lists the mirrors");
+            return Err(Failure::new(Exit::NotFound, text).into());
+        }
+    }
+    let own = flags.mirror.as_ref().map(|_| &topics[..]);
+    let shown: Vec<_> = all.iter().map(|mirror| to_json(mirror, own)).collect();
+    output::show_all(flags.output.output, &shown, |_| tables(&all, &topics))
+}
+
+fn to_json(mirror: &Mirror, topics: Option<&[MirrorTopic]>) -> Value {
+    let topic = |one: &MirrorTopic| json!({"topic": one.name, "partitions": one.partitions, "promoted": one.is_promoted});
+    json!({
+        "mirror": mirror.name,
+        "source_cluster_id": mirror.source_cluster_id,
+        "running": mirror.is_running(),
+        "mirrored_topics": mirror.topic_count,
+        "lag": mirror.report.lag,
+        "bytes_per_second": mirror.report.bytes_per_second,
+        "round_age_ms": mirror.report.round_age.map(|age| age.as_millis() as u64),
+        "problems": mirror.report.problems,
+        "topics": topics.map(|all| all.iter().map(topic).collect::<Vec<_>>()),
+    })
+}
+
+fn tables(all: &[Mirror], topics: &[MirrorTopic]) -> Vec<Columns> {
+    let mut tables = vec![Columns::new(&["MIRROR", "SOURCE", "TOPICS", "PROGRESS"])];
+    let mut problems = None;
+    for mirror in all {
+        let state = match mirror.topic_count {
+            _ if mirror.is_running() => progress(&mirror.report),
+            0 => "ended".to_owned(),
+            _ => format!(
+                "not running for {}; {}",
+                span(mirror.silence),
+                last_round(&mirror.report)
+            ),
+        };
+        tables[0].row([
+            mirror.name.clone(),
+            mirror.source_cluster_id.clone(),
+            mirror.topic_count.to_string(),
+            state,
+        ]);
+        for problem in &mirror.report.problems {
+            problems
+                .get_or_insert_with(|| Columns::new(&["MIRROR", "PROBLEM"]))
+                .row([mirror.name.clone(), problem.clone()]);
+        }
+    }
+    let mut own = Columns::new(&["TOPIC", "PARTITIONS", "STATE"]);
+    for topic in topics {
+        let state = if topic.is_promoted { "promoted" } else { "mirrored" };
+        own.row([
+            topic.name.to_string(),
+            topic.partitions.to_string(),
+            state.to_owned(),
+        ]);
+    }
+    tables.extend((!topics.is_empty()).then_some(own).into_iter().chain(problems));
+    tables
+}
+
+fn span(time: Duration) -> String {
+    rough_duration(time.as_millis() as i64)
+}
+
+pub(super) fn last_round(report: &MirrorReport) -> String {
+    let complete = |age| format!("the copy is complete up to {} ago", span(age));
+    report
+        .round_age
+        .map_or_else(|| "the copy was never complete".to_owned(), complete)
+}
+
+pub(super) fn progress(report: &MirrorReport) -> String {
+    let left = report.lag.checked_div(report.gain).filter(|seconds| *seconds > 0);
+    let left = left.map(|seconds| format!(", about {} left", span(Duration::from_secs(seconds))));
+    let rate = ByteSize::b(report.bytes_per_second);
+    format!(
+        "{} offsets behind, {rate}/s{}; {}",
+        report.lag,
+        left.unwrap_or_default(),
+        last_round(report)
+    )
+}
