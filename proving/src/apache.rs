@@ -45,6 +45,7 @@ struct Node {
     controller: ReservedPort,
     log: PathBuf,
     child: Option<Child>,
+    server: Option<Command>,
 }
 
 impl Default for Options<'_> {
@@ -71,6 +72,7 @@ impl ApacheKafka {
                 controller: ports::reserve()?,
                 log: folder.path().join(format!("node-{id}.log")),
                 child: None,
+                server: None,
             });
         }
         let mut kafka = Self { nodes, folder };
@@ -88,11 +90,26 @@ impl ApacheKafka {
             );
             let mut server = launcher::through(options.launcher, &class_path.java(options.jvm));
             node.child = Some(node.spawn(server.arg("kafka.Kafka").arg(&properties))?);
+            node.server = Some(server);
         }
         for node in &mut kafka.nodes {
             node.wait_ready(count).await?;
         }
         Ok(kafka)
+    }
+
+    /// Kills a node, starts it again, and waits until it lists all brokers.
+    pub async fn crash(&mut self, index: usize) -> Result<()> {
+        let (count, node) = (self.nodes.len(), &mut self.nodes[index]);
+        let (mut child, server) = node
+            .child
+            .take()
+            .zip(node.server.as_mut())
+            .context("the node does not run")?;
+        child.kill()?;
+        child.wait()?;
+        node.child = Some(server.spawn()?);
+        node.wait_ready(count).await
     }
 
     /// Returns the value for `bootstrap.servers`.

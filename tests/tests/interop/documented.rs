@@ -130,8 +130,9 @@ fn every_page_with_commands_is_run() -> Result<()> {
         }
         let name = path.strip_prefix(&root)?.display().to_string();
         let elsewhere = [
-            // `cargo xtask judges mirror-maker` runs this page.
+            // `cargo xtask judges mirror` and `mirror-maker` run these pages.
             "docs/moving-in/from-kafka.md",
+            "docs/moving-in/mirror-maker.md",
             // deploy/helm/test/run.sh runs this page.
             "docs/operating/kubernetes.md",
             // The tests of single sign-on run this page, with a provider.

@@ -183,7 +183,7 @@ async fn kafka_w22_configs_are_described_and_altered_individually() -> Result<()
     ensure!(
         alter(
             &mut client,
-            vec![change("message.timestamp.type", 0, Some("LogAppendTime"))]
+            vec![change("message.timestamp.type", 0, Some("Now"))]
         )
         .await?
             == 40

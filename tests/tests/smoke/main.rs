@@ -18,6 +18,7 @@ mod kafka;
 mod lost_disk;
 mod message_ids;
 mod metrics;
+mod mirror;
 mod moves;
 mod parked;
 mod queues;

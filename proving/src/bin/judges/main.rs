@@ -18,6 +18,7 @@ mod java;
 mod jvm;
 mod kafka_python;
 mod kafka_tools;
+mod mirror;
 mod mirror_maker;
 mod moto;
 mod node;
@@ -88,7 +89,9 @@ enum Judge {
     Java,
     /// 108 commands of Kafka's own tools; always all of them
     KafkaTools,
-    /// A move from Apache Kafka, as docs/moving-in/from-kafka.md describes it
+    /// A move from Apache Kafka, as docs/moving-in/from-kafka.md describes it, while all parts die
+    Mirror,
+    /// A move by MirrorMaker, as docs/moving-in/mirror-maker.md describes it
     MirrorMaker,
     /// A move from RabbitMQ, with its users, vhosts and policies
     RabbitmqMove,
@@ -194,6 +197,7 @@ impl Judge {
             Self::Java if args.short => java::judge_by_record(folder, only).await,
             Self::Java => java::judge(folder, only).await,
             Self::KafkaTools => kafka_tools::judge(folder).await,
+            Self::Mirror => mirror::judge(folder).await,
             Self::MirrorMaker => mirror_maker::judge(folder).await,
             Self::RabbitmqMove => rabbitmq_move::judge().await,
             Self::ExactlyOnce => exactly_once::judge(only).await,

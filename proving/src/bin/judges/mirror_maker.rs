@@ -1,5 +1,5 @@
 //! Migrates a real Kafka to Tidelog with MirrorMaker 2, using the properties and commands from the
-//! page "Moving from Kafka".
+//! page "Moving with MirrorMaker".
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -81,7 +81,7 @@ pub(crate) async fn judge(folder: &Path) -> Result<()> {
 
 impl Migration {
     fn new(kafka: String, tidelog: String) -> Result<Self> {
-        let page = jvm::read("../docs/moving-in/from-kafka.md")?;
+        let page = jvm::read("../docs/moving-in/mirror-maker.md")?;
         let page = page
             .replace("kafka-1:9092", &kafka)
             .replace("tidelog-1:9092", &tidelog);
@@ -352,7 +352,7 @@ async fn unread(servers: &str, group: &str) -> Result<BTreeSet<String>> {
     Ok(String::from_utf8(printed)?.lines().map(str::to_owned).collect())
 }
 
-async fn kcat(servers: &str, arguments: &[&str]) -> Result<Vec<u8>> {
+pub(crate) async fn kcat(servers: &str, arguments: &[&str]) -> Result<Vec<u8>> {
     let mut kcat = Command::new("kcat");
     kcat.args(["-b", servers, "-e", "-q"])
         .args(arguments)

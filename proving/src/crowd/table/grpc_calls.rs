@@ -31,6 +31,10 @@ pub(super) const ROWS: &[Recipe] = &[
     |f| grpc("Log.DeleteRecords", json!({
         "timeout_ms": 10_000, "partitions": f.times(10_000, json!({"topic": "uploads"})),
     })),
+    |f| grpc("Log.CopyBatches", json!({
+        "mirror": "old", "epoch": 1_000_000, "timeout_ms": 10_000,
+        "partitions": f.times(1000, json!({"topic": "uploads", "batches": STANDARD.encode(f.bomb())})),
+    })).refused(ErrorCode::InvalidTopicException),
     |_| grpc("Log.InitProducer", json!({})),
 
     |_| grpc("Admin.Metadata", json!({"all_topics": true})).case("all").shows("many-"),
@@ -53,6 +57,8 @@ pub(super) const ROWS: &[Recipe] = &[
     |f| grpc("Admin.MovePartitions", json!({
         "moves": f.each(1000, |at| json!({"topic": "wide", "partition": at, "replicas": [1]})),
     })),
+    |_| grpc("Admin.AlterMirror", json!({"name": "old", "begin": "source"})),
+    |_| grpc("Admin.ListMirrors", json!({"topics_of": "old"})),
     |_| grpc("Admin.SetMoveRate", json!({"bytes_per_second": 100_000_000})),
     |_| grpc("Admin.ListPlacements", json!({})).shows("many-"),
     |_| grpc("Admin.RetireBroker", json!({"broker_id": 1, "undo": true})),
