@@ -60,7 +60,7 @@ pub async fn promote(
         }
         match report.unsettled {
             _ if report.watch_number < number && watch_number <= number => {
-                show("the mirror has not seen the request yet")
+                show("the mirror has not seen the request yet");
             }
             Some(reason) if watch_number == number => show(&reason),
             _ => {

@@ -58,6 +58,17 @@ impl Rounds {
         self.waiting.push(round);
     }
 
+    /// Drops the rounds of a topic whose copy has another id by now. Their starts would trim it.
+    pub(crate) fn drop_stale(&mut self, copy_of: impl Fn(&TopicPartition) -> Option<TopicId>) {
+        self.waiting.retain(|round| {
+            round
+                .ends
+                .keys()
+                .filter_map(&copy_of)
+                .all(|id| round.copies.contains(&id))
+        });
+    }
+
     /// Returns the newest round whose ends the copy has reached. The caller stores it, and then
     /// sets [`Self::stored`].
     pub(crate) fn take_reached(
@@ -144,7 +155,9 @@ impl Rounds {
             .iter_mut()
             .filter(|(group, _)| has_new_copy || !is_known(group))
         {
-            own.values_mut().for_each(|(_, at)| *at = Duration::ZERO);
+            for (_, at) in own.values_mut() {
+                *at = Duration::ZERO;
+            }
         }
     }
 }
@@ -271,6 +284,21 @@ mod tests {
             [offer(1, true), offer(1, true), offer(2, true), offer(2, false)],
             [1, 0, 1, 1]
         );
+    }
+
+    #[test]
+    fn round_of_an_earlier_topic_is_never_stored() {
+        let id = |byte| TopicId::from_slice(&[byte; 16]);
+        for (now, is_stored) in [(1, true), (2, false)] {
+            let (mut rounds, ends) = (Rounds::default(), [(partition(0), 9)].into());
+            rounds.add(Round {
+                ends,
+                copies: id(1).into_iter().collect(),
+                ..Round::default()
+            });
+            rounds.drop_stale(|_| id(now));
+            assert_eq!(rounds.take_reached(|_, _| true).is_some(), is_stored);
+        }
     }
 
     #[test]

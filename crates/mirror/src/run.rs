@@ -221,6 +221,8 @@ impl Driver<'_> {
         let reached = {
             let board = self.shared.board.lock();
             self.rounds
+                .drop_stale(|partition| board.get(partition).map(|own| own.topic_id));
+            self.rounds
                 .take_reached(|partition, end| board.get(partition).is_none_or(|own| own.has_reached(end)))
         };
         let Some(round) = reached else { return };

@@ -102,7 +102,7 @@ impl TopicService {
         let outcome = change(&self.metadata, caller, authorize, proposal, within).await?;
         let mirror = outcome.result?;
         if let Some(topic) = served {
-            self.until_served(topic, outcome.index, deadline.into()).await?;
+            self.until_served(topic, outcome.index, deadline).await?;
         } else if is_promotion {
             self.metadata.spread(outcome.index, MAX_SPREAD_WAIT).await;
         }
