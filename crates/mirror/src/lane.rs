@@ -124,7 +124,7 @@ impl Lane {
                     }
                 }
                 Phase::Copy if next > own.copied => {}
-                Phase::Copy if next > 0 && own.has_readers && !self.shared.accepts_gaps => own.fail(format!(
+                Phase::Copy if own.has_readers && !self.shared.accepts_gaps => own.fail(format!(
                     "the source has deleted the offsets {next} to {} before they were copied, and a group reads the \
                      topic at Tidelog; run the mirror with --accept-gaps to go on without them",
                     start - 1

@@ -193,7 +193,7 @@ impl Driver<'_> {
             .board
             .lock()
             .values()
-            .any(|own| own.copied > 0 && own.start > Some(own.copied));
+            .any(|own| own.start > Some(own.copied));
         if is_needed {
             for group in admin
                 .list_groups()
