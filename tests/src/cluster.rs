@@ -74,7 +74,8 @@ pub struct Broker {
     cluster: String,
     extra: Vec<String>,
     environment: Vec<(String, OsString)>,
-    open_files: Option<u32>,
+    /// Arguments of `ulimit`.
+    limits: Vec<String>,
     /// The program to run, if it is not the one under test.
     program: Option<PathBuf>,
     launcher: Option<PathBuf>,
@@ -287,7 +288,7 @@ impl Broker {
             cluster,
             extra: Vec::new(),
             environment: Vec::new(),
-            open_files: None,
+            limits: Vec::new(),
             program: None,
             launcher: None,
             child: None,
@@ -356,15 +357,12 @@ impl Broker {
     /// Returns the command that runs the broker, for tests that modify it.
     pub fn command(&self) -> Result<Command> {
         let program = self.program.clone().map_or_else(binary, Ok)?;
-        let mut command = match self.open_files {
-            None => Command::new(program),
-            Some(limit) => {
-                let mut shell = Command::new("sh");
-                let limited = format!("ulimit -n {limit} && exec \"$0\" \"$@\"");
-                shell.args(["-c", &limited]).arg(program);
-                shell
-            }
-        };
+        let mut command = Command::new(&program);
+        if !self.limits.is_empty() {
+            let limited = format!("ulimit {} && exec \"$0\" \"$@\"", self.limits.join(" && ulimit "));
+            command = Command::new("sh");
+            command.args(["-c", &limited]).arg(program);
+        }
         command
             .arg("server")
             .args(["--node-id", &self.id.to_string()])
@@ -446,7 +444,13 @@ impl Broker {
 
     /// Limits the broker's open files from its next start.
     pub fn limit_open_files(&mut self, limit: u32) {
-        self.open_files = Some(limit);
+        self.limits.push(format!("-n {limit}"));
+    }
+
+    /// Gives the broker the memory limit and the budget of the compose files, from its next start.
+    pub fn limit_memory(&mut self) {
+        self.set_env("TIDELOG__BROKER__MEMORY_BUDGET", "256MiB");
+        self.limits.push(format!("-d {}", crowd::CAP_BYTES / 1024));
     }
 
     /// Waits until the process exits by itself, and returns its exit code.

@@ -137,11 +137,12 @@ pub fn compare_except(data_dirs: &[&Path], compacted: Option<TopicId>, until_ms:
 }
 
 /// Like [`compare_except`], for replicas that have evicted different amounts.
-pub fn compare_tails(data_dirs: &[&Path], compacted: TopicId, until_ms: i64) -> Result<usize> {
+pub fn compare_tails(data_dirs: &[&Path], compacted: Option<TopicId>, until_ms: i64) -> Result<usize> {
+    let compacted = compacted.map(|topic| topic.to_string());
     let (mut longest, mut compared) = (BTreeMap::<_, Replica>::new(), 0);
     for dir in data_dirs {
         let mut replicas = dump_until(dir, until_ms)?;
-        replicas.retain(|(topic, _), _| *topic != compacted.to_string());
+        replicas.retain(|(topic, _), _| compacted.as_ref() != Some(topic));
         for (partition, mut shorter) in replicas {
             let longer = longest.entry(partition.clone()).or_default();
             if longer.len() < shorter.len() {

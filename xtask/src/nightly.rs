@@ -38,6 +38,8 @@ enum Step {
     MutantSearch,
     /// Upgrade from the newest release under load
     Upgrade,
+    /// Upgrade with a bucket, and restore from it
+    BucketUpgrade,
     /// Torture real brokers
     Torture,
     /// Torture real brokers and their bucket, and restore from it
@@ -110,6 +112,7 @@ impl Step {
             Self::Seeds => proving::sim(&SimArgs::default()),
             Self::MutantSearch => proving::simulate(true, &["--all-mutants"]),
             Self::Upgrade => proving::upgrade(&UpgradeArgs::default()),
+            Self::BucketUpgrade => proving::upgrade(&UpgradeArgs::with_bucket()),
             Self::Torture => torture(Vec::new()),
             Self::BucketTorture => torture(vec!["--bucket".to_owned()]),
             Self::LongTests => {

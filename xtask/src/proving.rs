@@ -62,9 +62,18 @@ pub(crate) struct UpgradeArgs {
     /// Make an open cluster secure, one broker at a time
     #[arg(long)]
     secure: bool,
-    /// Passed on, e.g. --seconds 300
+    /// Passed on, e.g. --seconds 300, --bucket
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     rest: Vec<String>,
+}
+
+impl UpgradeArgs {
+    pub(crate) fn with_bucket() -> Self {
+        Self {
+            rest: vec!["--bucket".to_owned()],
+            ..Self::default()
+        }
+    }
 }
 
 /// `cargo xtask sim`.

@@ -30,6 +30,9 @@ struct Args {
     /// Evict all topics to a failing S3 server; at the end, delete all disks and restore from it
     #[arg(long)]
     bucket: bool,
+    /// Limit each broker to 1 GiB of memory and a budget of 256 MiB, as the compose files do
+    #[arg(long)]
+    capped: bool,
 }
 
 fn minutes(text: &str) -> Result<f64, String> {
@@ -63,6 +66,7 @@ async fn run() -> Result<()> {
         only: args.only,
         security: args.security,
         has_bucket: args.bucket,
+        is_capped: args.capped,
     })
     .await?;
     print(&report, began.elapsed());

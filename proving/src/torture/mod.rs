@@ -117,6 +117,8 @@ pub struct Plan {
     pub only: Option<Fault>,
     pub security: Security,
     pub has_bucket: bool,
+    /// True to give the brokers the memory limit of the compose files.
+    pub is_capped: bool,
 }
 
 /// The clients that generate the load.
@@ -227,6 +229,9 @@ pub async fn run(plan: Plan) -> Result<Report> {
     let prepare = |cluster: &mut Cluster| {
         (1..=BROKERS).try_for_each(|id| client_links.attach(cluster.broker(id)))?;
         (1..=BROKERS).try_for_each(|id| configure(cluster.broker(id), bucket.as_ref()))?;
+        if plan.is_capped {
+            (1..=BROKERS).for_each(|id| cluster.broker(id).limit_memory());
+        }
         plan.security.prepare(cluster, &issuer)?;
         let syncs = SlowDisks::under(cluster)?;
         let ports = [listen(cluster, "SQS")?, listen(cluster, "AMQP")?];

@@ -237,7 +237,7 @@ impl ActiveRun {
             replicas::verify(dir)?;
         }
         if self.plan.has_bucket {
-            return replicas::compare_tails(&dirs, self.keys.topic, until_ms);
+            return replicas::compare_tails(&dirs, Some(self.keys.topic), until_ms);
         }
         replicas::compare_except(&dirs, Some(self.keys.topic), until_ms)
     }

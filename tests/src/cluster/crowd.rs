@@ -17,7 +17,7 @@ use super::Cluster;
 use super::api::Api;
 
 /// The memory that the broker may allocate, as in the compose files.
-const CAP_BYTES: u64 = 1 << 30;
+pub(super) const CAP_BYTES: u64 = 1 << 30;
 /// Size of the record in the topic `large`. As JSON it is six times as large.
 pub const LARGE_BYTES: usize = 15 << 20;
 const UPLOAD_BYTES: usize = 8 << 20;

@@ -84,7 +84,18 @@ impl Run {
 
     /// Waits for the load to end, reads everything, and checks it against the acknowledgements.
     /// Then stops the brokers and compares their replicas.
-    pub async fn settle(mut self) -> Result<()> {
+    pub async fn settle(self) -> Result<()> {
+        let mut cluster = self.finish().await?;
+        for id in 1..=3 {
+            cluster.broker(id).stop().await?;
+        }
+        let dirs: Vec<_> = cluster.brokers().iter().map(Broker::data_dir).collect();
+        ensure!(replicas::compare(&dirs)? > 0, "there is nothing to compare");
+        Ok(())
+    }
+
+    /// Like [`Self::settle`], but returns the running cluster instead of comparing its replicas.
+    pub async fn finish(self) -> Result<Cluster> {
         let report = self.loading.await??;
         ensure!(report.produced == self.total, "{report:?}");
         let ledger = Arc::clone(&self.ledger);
@@ -107,11 +118,6 @@ impl Run {
         for topic in [Self::TOPIC, "__consumer_offsets"] {
             in_sync(&self.client, topic, 3, TIMEOUT).await?;
         }
-        for id in 1..=3 {
-            self.cluster.broker(id).stop().await?;
-        }
-        let dirs: Vec<_> = self.cluster.brokers().iter().map(Broker::data_dir).collect();
-        ensure!(replicas::compare(&dirs)? > 0, "there is nothing to compare");
-        Ok(())
+        Ok(self.cluster)
     }
 }

@@ -5,6 +5,8 @@
 //! record must be stored exactly once, and a queue must work off all of them. Run by
 //! `cargo xtask upgrade`. With `--secure`, an open cluster is made secure instead.
 
+mod bucket;
+
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -14,12 +16,14 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use clap::Parser;
 use parking_lot::Mutex;
-use tidelog_client::{NewQueue, NewTopic, Record, Redrive};
+use tidelog_client::{Client, NewQueue, NewTopic, Record, Redrive};
 use tidelog_tests::cluster::{Broker, Cluster, READY};
 use tidelog_tests::ledger::Ledger;
 use tidelog_tests::migration::{self, MigrationReport};
 use tidelog_tests::scenario::{Member, RowHeader, Run, SharedLedger};
 use tidelog_tests::wait;
+
+use crate::bucket::Bucket;
 
 const BROKERS: u32 = 3;
 /// The load is a week of flights, sent this many times.
@@ -44,6 +48,9 @@ struct Args {
     /// Make an open cluster secure, one broker at a time
     #[arg(long)]
     secure: bool,
+    /// Evict the load to an S3 server; at the end, delete all disks and restore from it
+    #[arg(long, conflicts_with = "secure")]
+    bucket: bool,
     /// Duration of the load, in seconds; the brokers must be upgraded by then
     #[arg(long, default_value_t = 120)]
     seconds: u64,
@@ -73,15 +80,26 @@ async fn run() -> Result<()> {
         );
         return Ok(());
     }
-    let new = None;
+    let bucket = if args.bucket {
+        Some(Bucket::start().await?)
+    } else {
+        None
+    };
+    upgrade(old, args.seconds, bucket.as_ref()).await
+}
 
-    let mut cluster = Cluster::prepare(BROKERS, false, &[])?;
+async fn upgrade(old: Option<&Path>, seconds: u64, bucket: Option<&Bucket>) -> Result<()> {
+    let new = None;
+    let mut cluster = match bucket {
+        Some(bucket) => bucket.store.prepare(BROKERS, &[])?,
+        None => Cluster::prepare(BROKERS, false, &[])?,
+    };
     for id in 1..=BROKERS {
         cluster.broker(id).run_program(old);
     }
     cluster.start_all()?;
     cluster.wait_ready(READY).await?;
-    let mut run = Run::begin(cluster, ROUNDS, Duration::from_secs(args.seconds)).await?;
+    let mut run = Run::begin(cluster, ROUNDS, Duration::from_secs(seconds)).await?;
     let read: SharedLedger = Arc::new(Mutex::new(Ledger::default()));
     let member = Member::join(
         run.client.clone(),
@@ -104,14 +122,24 @@ async fn run() -> Result<()> {
         run.client.admin().create_queue(queue).await?;
     }
 
+    if bucket.is_some() {
+        bucket::evict_load(&run).await?;
+    }
+    // Until the level rises, both programs must be able to read the bucket.
+    let verify = |run: &Run| bucket.map_or(Ok(()), |bucket| bucket.verify(&run.cluster, old));
+    verify(&run)?;
+
     println!("one broker is upgraded, and goes back");
     replace(&mut run, 1, new).await?;
+    verify(&run)?;
     replace(&mut run, 1, old).await?;
     println!("all are upgraded");
     replace_all(&mut run, new).await?;
     ensure!(current_level(&run).await? == before, "the feature level rose");
+    verify(&run)?;
     println!("all go back");
     replace_all(&mut run, old).await?;
+    verify(&run)?;
     println!("all are upgraded again");
     replace_all(&mut run, new).await?;
 
@@ -142,7 +170,7 @@ async fn run() -> Result<()> {
         run.total
     );
     let total = run.total;
-    let rest = Duration::from_secs(args.seconds) + TIMEOUT;
+    let rest = Duration::from_secs(seconds) + TIMEOUT;
     wait::until("the group to read everything", rest, async || {
         let rows = read.lock().rows_read();
         ensure!(rows == total, "{rows} of {total}");
@@ -152,7 +180,10 @@ async fn run() -> Result<()> {
     member.leave().await?;
     work_off(&run).await?;
     println!("a queue worked off all {total} records, each in its first delivery");
-    run.settle().await?;
+    match bucket {
+        Some(bucket) => bucket.lose_and_restore(run).await?,
+        None => run.settle().await?,
+    }
     println!("{total} records were produced and read, none lost, none stored twice; replicas are equal");
     Ok(())
 }
@@ -243,7 +274,11 @@ async fn work_off(run: &Run) -> Result<()> {
     }
     futures::future::try_join_all(confirmations).await?;
     worker.close(TIMEOUT).await?;
-    let counts = run.client.admin().describe_queue(QUEUE).await?.summary.counts;
+    require_empty_queue(&run.client).await
+}
+
+async fn require_empty_queue(client: &Client) -> Result<()> {
+    let counts = client.admin().describe_queue(QUEUE).await?.summary.counts;
     let left = counts
         .as_ref()
         .map(|it| it.available + it.acquired + it.delayed + it.dead);
