@@ -2,6 +2,7 @@
 
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use tidelog_client::ConfigChange;
@@ -15,6 +16,10 @@ use tidelog_tests::{python, replicas, wait};
 
 use crate::{BROKERS, TIMEOUT, require_empty_queue};
 
+/// Time between restore points. Below feature level 6, each point deletes the one before it, so a
+/// point must be read within this time.
+const INTERVAL: Duration = Duration::from_secs(15);
+
 pub(crate) struct Bucket {
     pub(crate) store: Store,
     _garage: Garage,
@@ -23,7 +28,7 @@ pub(crate) struct Bucket {
 impl Bucket {
     pub(crate) async fn start() -> Result<Self> {
         let garage = Garage::start(&python::scratch()?).await?;
-        let store = garage.store_at(garage.address());
+        let store = garage.store_at(garage.address()).every(INTERVAL);
         Ok(Self {
             store: store.encrypted(garage.credentials().parent().context("Garage's folder")?)?,
             _garage: garage,

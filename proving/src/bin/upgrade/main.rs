@@ -52,7 +52,7 @@ struct Args {
     #[arg(long, conflicts_with = "secure")]
     bucket: bool,
     /// Duration of the load, in seconds; the brokers must be upgraded by then
-    #[arg(long, default_value_t = 120)]
+    #[arg(long, default_value_t = 120, default_value_if("bucket", "true", "300"))]
     seconds: u64,
 }
 
