@@ -1,6 +1,9 @@
 //! A broker whose bucket is on a real S3 server, or on Azure's emulator.
 
+use std::io::{BufRead, BufReader};
 use std::path::Path;
+use std::process::Stdio;
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use kafka_protocol::ResponseError;
@@ -9,7 +12,7 @@ use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListO
 use tidelog_tests::bucket::{Azurite, Garage, Proxy, Store, StoreFault};
 use tidelog_tests::cluster::READY;
 use tidelog_tests::kafka::{self, KafkaClient};
-use tidelog_tests::program::refused;
+use tidelog_tests::program::{Program, refused};
 use tidelog_tests::steps::backup::{TIMEOUT, attempt, connect, run, send, start_recovered};
 use tidelog_tests::steps::bucket::{
     create_evicting, point_time, read_back, wait_evicted, wait_finding, wait_point,
@@ -85,6 +88,35 @@ async fn restore_outlasts_an_outage_of_the_store() -> Result<()> {
     .await?;
     proxy.heal();
     restore.await?.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn verify_reports_a_deleted_point_instead_of_faults() -> Result<()> {
+    let garage = garage().await?;
+    let proxy = Proxy::before(garage.address())?;
+    let store = garage.store_at(proxy.address());
+    let mut cluster = store.start(1, &[]).await?;
+    let client = connect(&cluster).await?;
+    create_evicting(&client, ORDERS).await?;
+    send(&client, ORDERS, 0..100).await?;
+    wait_evicted(&cluster, ORDERS).await?;
+    wait_point(&cluster)?;
+    cluster.kill_all()?;
+
+    // Reading all segments now takes about a minute.
+    proxy.inject(StoreFault::Delay(Duration::from_secs(1)));
+    let mut verify = Program::of(&cluster).command(&["bucket", "verify", "--from", &store.url])?;
+    let mut verify = verify.args(&store.flags).stderr(Stdio::piped()).spawn()?;
+    let reports = BufReader::new(verify.stderr.take().expect("it is piped"));
+    let mut reports = reports.lines().map_while(Result::ok);
+    assert!(reports.any(|line| line.starts_with("tidelog: read ")));
+    proxy.inject(StoreFault::Hang);
+    (garage.objects("")?.iter()).try_for_each(|object| garage.delete(object))?;
+    proxy.heal();
+    let last = reports.last().unwrap_or_default();
+    assert!(last.contains("deleted while it was read"), "{last}");
+    assert_eq!(verify.wait()?.code(), Some(1));
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

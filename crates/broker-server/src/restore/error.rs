@@ -21,6 +21,11 @@ pub enum RestoreError {
     Bucket(#[from] BucketError),
     #[error("the lost cluster had no broker {0}; start that one on an empty directory")]
     UnknownBroker(BrokerId),
+    #[error(
+        "the restore point was deleted while it was read, so it could not be checked; a running cluster does that \
+         as points age, so choose one that it keeps longer, such as --at -2h"
+    )]
+    PointDeleted,
     #[error("{0}; to go on without those records, pass --accept-loss or set bucket.accept_loss")]
     Loss(String),
     #[error(

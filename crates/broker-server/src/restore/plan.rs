@@ -183,7 +183,15 @@ impl Plan {
                     .collect::<Vec<_>>(),
             )
         });
-        Ok(reads.buffered(READS_AT_ONCE).try_concat().await?)
+        let faults: Result<Vec<_>, _> = reads.buffered(READS_AT_ONCE).try_concat().await;
+        // A running cluster deletes an old point first, and then the objects that only it needed.
+        if faults.as_ref().map_or_else(is_lost, |all| !all.is_empty())
+            && let Err(error) = self.store.read_point(self.source.chosen.name).await
+            && is_lost(&error)
+        {
+            return Err(RestoreError::PointDeleted);
+        }
+        Ok(faults?)
     }
 
     /// Returns the topics that come back empty: they had opted out of the bucket, or are erased.
