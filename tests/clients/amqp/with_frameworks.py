@@ -23,11 +23,15 @@ async def streams():
 async def read(sender, stream, offset, first):
     broker = RabbitBroker(URL, logger=None, default_channel=Channel(prefetch_count=5))
     received = asyncio.Queue()
+    subscriber = broker.subscriber(stream, consume_args={"x-stream-offset": offset})
 
-    @broker.subscriber(stream, consume_args={"x-stream-offset": offset})
+    @subscriber
     async def handle(number: int):
         received.put_nowait(number)
 
+    # FastStream 0.7.8 sets this only after it has begun to consume, and ignores the deliveries
+    # that come before. That also happens at RabbitMQ.
+    subscriber.running = True
     await broker.start()
     last = 30 + ["first", 12, "next"].index(offset)
     await sender.publish(last, stream)
