@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use rand::RngExt;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
-use tidelog_client::Client;
+use tidelog_client::{Client, ConfigChange};
 use tidelog_tests::bucket::StoreFault;
 use tidelog_tests::cluster::Cluster;
 use tidelog_tests::retry::{TIMEOUT, insist};
@@ -56,6 +56,7 @@ pub(super) async fn run(
     nemesis.heal().await?;
     let client = security.operator(nemesis.cluster()).await?;
     wait_replicated(&client).await?;
+    keep_delayed_messages(&client).await?;
     wait_evicted(&client).await?;
     Box::pin(mistakes::undo(nemesis, &client, random))
         .await
@@ -119,6 +120,21 @@ pub(super) async fn run(
         point_age: ages.next().unwrap_or_default(),
         earlier_ages: ages.collect(),
     })
+}
+
+/// Stops the retention of delayed messages. It is an hour, so in a long run it would delete records
+/// between the reading of the contents and the loss.
+async fn keep_delayed_messages(client: &Client) -> Result<()> {
+    let (admin, change) = (client.admin(), ConfigChange::default().set("retention.ms", "-1"));
+    for topic in admin.list_topics(false).await?.topics {
+        if topic.name.starts_with("__delayed-") {
+            insist("stopping retention", || {
+                admin.alter_topic_configs(&topic.name, change.clone())
+            })
+            .await?;
+        }
+    }
+    Ok(())
 }
 
 /// Requires that the uploads have caught up: only the bucket has the main topic's records.
