@@ -168,8 +168,12 @@ async fn hanging_metadata_leader_is_replaced_and_exits() -> Result<()> {
     println!("ended after {} ms", began.elapsed().as_millis());
     let last_words = broker.log_tail();
     assert_eq!(exit, Some(1), "{last_words}");
+    // The first to block is a sync of records or metadata, or the synced write of a sync mark.
+    let database = format!(" database in {}/", broker.data_dir().display());
+    let last_line = last_words.lines().rfind(|line| line.contains("stopped: "));
+    let says = |words: &str| last_line.is_some_and(|line| line.contains(words));
     ensure!(
-        last_words.contains("a sync of the ") && last_words.contains("dmesg"),
+        (says("a sync of the ") || says("a write of the ")) && says(&database) && says("dmesg"),
         "it does not say what hung and what to do: {last_words}"
     );
     bench.disks.heal(bench.cluster.broker(victim))?;
