@@ -13,6 +13,10 @@ use crate::recorder::FailureKind::Invariant as By;
 
 /// A seed that catches each mutant, and the resulting failure. A panic also counts as
 /// caught.
+#[expect(
+    clippy::unreadable_literal,
+    reason = "seeds are written as the simulation prints and takes them"
+)]
 pub const KNOWN: [(Mutant, u64, FailureKind); 116] = [
     (Mutant::AcknowledgeBeforeSync, 0, By(Invariant::P18)),
     (Mutant::CountUnsyncedLeader, 0, By(Invariant::P18)),
