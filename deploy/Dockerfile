@@ -6,7 +6,7 @@
 ARG TIDELOG_BUILD_BASE
 ARG TIDELOG_RUNTIME_BASE
 
-FROM ${TIDELOG_BUILD_BASE:-rust:1.95-bookworm} AS tools
+FROM ${TIDELOG_BUILD_BASE:-rust:1.100-bookworm} AS tools
 RUN apt-get update && apt-get install -y --no-install-recommends g++ clang libclang-dev && rm -rf /var/lib/apt/lists/*
 WORKDIR /src
 

@@ -45,7 +45,7 @@
 //! tokio = { version = "1", features = ["rt-multi-thread", "macros"] }
 //! ```
 //!
-//! It needs Rust 1.95, and runs on the tokio runtime in which the client was created. It needs no
+//! It needs Rust 1.100, and runs on the tokio runtime in which the client was created. It needs no
 //! `protoc`. The Cargo features `avro`, `protobuf` and `json` add the module `typed`, which encodes
 //! and decodes values by the registry's schemas.
 //!

@@ -376,7 +376,7 @@ fn figment(sources: &Sources) -> Result<Figment, ConfigError> {
             path: path.clone(),
             source,
         })?;
-        figment = figment.merge(Toml::file_exact(path));
+        figment = figment.merge(Toml::file(path).search(false).required(true));
     }
     if sources.environment {
         figment = figment.merge(Environment(Env::prefixed("TIDELOG__").split("__")));
@@ -417,22 +417,18 @@ impl Provider for Environment {
 /// Sets the value of a key such as `broker.id`.
 fn put(section: &mut Dict, key: &str, value: Value) {
     let Some((first, rest)) = key.split_once('.') else {
-        section.insert(key.to_owned(), value);
+        section.insert(key, value);
         return;
     };
-    let inner = section
-        .entry(first.to_owned())
-        .or_insert_with(|| Dict::new().into());
+    let inner = section.entry(first).or_insert_with(Dict::new);
     if let Value::Dict(_, inner) = inner {
         put(inner, rest, value);
     }
 }
 
 fn describe(error: &figment::Error) -> String {
-    let place = error
-        .metadata
-        .as_ref()
-        .and_then(|metadata| metadata.source.as_ref());
+    let mut origins = error.origins().iter();
+    let place = origins.find_map(|origin| origin.metadata.source.as_ref());
     let key = error.path.join(".");
     let mut text = error.kind.to_string();
     if !key.is_empty() {

@@ -80,7 +80,7 @@ impl Queue {
             ..
         } = &*self.shared;
         let add = |bytes| Some(bytes + cost(&line)).filter(|bytes| *bytes <= max_bytes);
-        if queued_bytes.fetch_update(SeqCst, SeqCst, add).is_ok() {
+        if queued_bytes.try_update(SeqCst, SeqCst, add).is_ok() {
             let dropped_before = dropped.swap(0, SeqCst);
             let _ = self.messages.send(Message::Line { line, dropped_before });
         } else {

@@ -28,7 +28,7 @@ const COPY: u8 = 4;
 
 /// Every key and reference fits into this, and then needs no allocation.
 const SHORT_BYTES: usize = 24;
-type Short = SmallVec<[u8; SHORT_BYTES]>;
+type Short = SmallVec<u8, SHORT_BYTES>;
 
 /// Changes in the order in which they take effect.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -73,7 +73,7 @@ pub(crate) struct Run {
 
 impl Changes {
     pub(crate) fn put(&mut self, family: Family, key: &[u8], value: &[u8]) {
-        self.push(family, key, Action::Put(Short::from_slice(value)));
+        self.push(family, key, Action::Put(Short::from(value)));
     }
 
     pub(crate) fn delete(&mut self, family: Family, key: &[u8]) {
@@ -158,7 +158,7 @@ impl Changes {
                 // Wrapping is harmless here, because the appender refuses a frame that is too long.
                 offset = offset.wrapping_add(reference.extent.bytes);
                 *append.action = if is_long {
-                    Action::Put(Short::from_slice(&reference.encode()))
+                    Action::Put(Short::from(&reference.encode()))
                 } else {
                     Action::Copy(batch.clone(), reference)
                 };
@@ -202,7 +202,7 @@ impl Changes {
             let family = Family::ALL.into_iter().find(|family| *family as u8 == number)?;
             let (key, operand) = (string(&mut bytes)?, string(&mut bytes)?);
             let action = match kind {
-                PUT if operand.len() <= SHORT_BYTES => Action::Put(Short::from_slice(&operand)),
+                PUT if operand.len() <= SHORT_BYTES => Action::Put(Short::from(&operand[..])),
                 PUT => Action::PutShared(operand),
                 DELETE => Action::Delete,
                 DELETE_RANGE => Action::DeleteRange(operand),
@@ -218,7 +218,7 @@ impl Changes {
     }
 
     fn push(&mut self, family: Family, key: &[u8], action: Action) {
-        let key = Short::from_slice(key);
+        let key = Short::from(key);
         self.list.push(Change { family, key, action });
     }
 }
@@ -368,7 +368,7 @@ mod tests {
             let offset = frame.batches_offset() + nth * size;
             Reference::new(3, offset, &batches[nth as usize], 9)
         };
-        let refers = |nth| Action::Put(Short::from_slice(&reference(nth).encode()));
+        let refers = |nth| Action::Put(Short::from(&reference(nth).encode()));
         let actions: Vec<_> = changes.list.iter().map(|change| &change.action).collect();
         let copy = Action::Copy(batches[0].clone(), reference(0));
         assert_eq!(actions, [&refers(1), &copy, &refers(2)]);
