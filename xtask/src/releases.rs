@@ -10,7 +10,7 @@ use crate::prerequisites;
 use crate::run::{Binaries, build_folder, cargo_command, run};
 
 /// The revision of the newest release.
-pub(crate) const NEWEST: &str = "9dade1df";
+pub(crate) const NEWEST: &str = "d9ce6b04";
 
 #[derive(Args)]
 pub(crate) struct PinArgs {

@@ -47,7 +47,6 @@ impl Outputs {
         };
         // A sick broker would add fields and series, and fail the commands that check health.
         outputs.stored.cluster.disable_sick_marks();
-        outputs.stored.cluster.broker(1).serve_kafka()?;
         let folder = outputs.stored.cluster.folder();
         std::fs::write(folder.join("text.avsc"), "\"string\"")?;
         let definitions = r#"{"queues":[{"name":"imported","vhost":"/","durable":true}]}"#;

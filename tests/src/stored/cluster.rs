@@ -45,6 +45,9 @@ impl StoredCluster {
         if level >= 5 {
             serve_level_5(cluster, &stored.issuer);
         }
+        if level >= 6 {
+            (1..=BROKERS).try_for_each(|id| cluster.broker(id).serve_kafka())?;
+        }
         Ok(stored)
     }
 

@@ -14,7 +14,7 @@ const READ_BYTES: u32 = 1 << 20;
 pub struct Inventory {
     pub topics: BTreeMap<String, StoredTopic>,
     /// One line for the cluster's id, and for each deleted topic, committed offset, user, token,
-    /// rule, quota and revoked certificate, and the lines of `level_4` and `level_5`.
+    /// rule, quota and revoked certificate, and the lines of the later levels.
     pub facts: Vec<String>,
 }
 
@@ -71,6 +71,9 @@ impl Inventory {
         if level >= 5 {
             facts.retain(|fact| !fact.starts_with(&format!("state {} ", super::level_5::HELD)));
             facts.extend(super::level_5::facts(admin).await?);
+        }
+        if level >= 6 {
+            facts.extend(super::level_6::facts(admin).await?);
         }
         facts.sort();
         Ok(Self { topics, facts })

@@ -5,9 +5,11 @@
 //! holds, and [`StoredCluster`] runs it again.
 
 mod cluster;
+mod groups;
 mod inventory;
 mod level_4;
 mod level_5;
+mod level_6;
 mod write;
 
 use std::path::{Path, PathBuf};
@@ -18,9 +20,11 @@ use anyhow::{Context, Result, ensure};
 use serde::{Deserialize, Serialize};
 
 pub use cluster::StoredCluster;
+pub use groups::{CLASSIC_GROUP, CLICKS, COMMITTED, LEASED_GROUP, STOPPED_GROUPS};
 pub use inventory::{Inventory, StoredTopic, topic};
 pub use level_4::ClientSecrets;
 pub use level_5::{SHOP, message, refund};
+pub use level_6::{DEPOT, IMPORTED, delayed};
 pub use write::{PASSWORD, READER, write};
 
 use crate::bucket::Store;
@@ -47,6 +51,8 @@ pub struct Manifest {
     pub token: Option<String>,
     /// Set from feature level 4 on.
     pub secrets: Option<ClientSecrets>,
+    /// The time of an older restore point, from feature level 6 on.
+    pub point_ms: Option<i64>,
 }
 
 /// Returns the path of a revision's archive.

@@ -9,7 +9,7 @@ use tidelog_client::{
     TopicPartition,
 };
 
-use super::{BROKERS, Inventory, Manifest, StoredTopic, archive, level_4, level_5, pack, topic};
+use super::{BROKERS, Inventory, Manifest, StoredTopic, archive, level_4, level_5, level_6, pack, topic};
 use crate::cluster::{Cluster, READY};
 use crate::scenario::in_sync;
 use crate::secure::ADMIN;
@@ -56,6 +56,9 @@ pub async fn write(revision: &str) -> Result<()> {
         if level >= 4 {
             crate::sqs::serve(cluster.broker(id));
         }
+        if level >= 6 {
+            cluster.broker(id).serve_kafka()?;
+        }
         cluster.broker(id).start()?;
         cluster.wait_ready(READY).await?;
         in_sync(&client, "orders", BROKERS, READY).await?;
@@ -87,6 +90,10 @@ pub async fn write(revision: &str) -> Result<()> {
     } else {
         None
     };
+    let (_member, point_ms) = match &secrets {
+        Some(secrets) if level >= 6 => Some(level_6::write(&cluster, secrets).await?).unzip(),
+        _ => (None, None),
+    };
 
     let admin = connect(&cluster).await?.admin();
     let inventory = Inventory::of(&admin, level).await?;
@@ -107,6 +114,7 @@ pub async fn write(revision: &str) -> Result<()> {
         deleted,
         token,
         secrets,
+        point_ms,
     };
     pack(&cluster, &manifest, &archive(revision))
 }

@@ -4,7 +4,7 @@ use anyhow::Result;
 use tidelog_tests::checkout;
 use tidelog_tests::interfaces::{self, Outputs};
 
-const RELEASE: &str = "9dade1df";
+const RELEASE: &str = "d9ce6b04";
 
 #[test]
 fn released_flags_keys_codes_and_apis_stay() -> Result<()> {

@@ -2,6 +2,7 @@
 //! level. The brokers' clocks are set, so the result does not depend on today's date.
 
 mod level_5;
+mod level_6;
 
 use std::time::{Duration, SystemTime};
 
@@ -15,7 +16,7 @@ use tidelog_tests::scenario::in_sync;
 use tidelog_tests::secure::{self, Mode};
 use tidelog_tests::sqs::client::{SqsClient, url};
 use tidelog_tests::stored::{
-    self, BROKERS, Inventory, Manifest, PASSWORD, READER, SHOP, StoredCluster, StoredTopic,
+    self, BROKERS, DEPOT, Inventory, Manifest, PASSWORD, READER, SHOP, StoredCluster, StoredTopic,
 };
 use tidelog_tests::{issuer, replicas, wait};
 
@@ -56,6 +57,11 @@ async fn opens_whole(revision: &str, level: u32) -> Result<()> {
     if level >= 5 {
         level_5::work_goes_on(&stored, &client).await?;
     }
+    if level >= 6 {
+        level_6::classic_member_goes_on(&stored, &client).await?;
+        level_6::history_is_readable(&stored, &client).await?;
+        level_6::work_goes_on(&stored, &client).await?;
+    }
     work_goes_on(&stored.cluster, &admin, &mut stored.manifest).await?;
     // A producer id that was handed out before would make this record a duplicate.
     let record = Record::to("orders").partition(0).timestamp_ms(1);
@@ -88,7 +94,7 @@ async fn records_outlast_the_years(mut stored: StoredCluster) -> Result<()> {
     cluster.wait_ready(READY).await?;
     let admin = Client::builder(cluster.bootstrap()).connect().await?.admin();
     for (name, topic) in manifest.inventory.topics.iter().filter(|(name, _)| {
-        !["weekly", "mail.fifo", SHOP]
+        !["weekly", "mail.fifo", "__delayed", SHOP, DEPOT]
             .iter()
             .any(|expiring| name.starts_with(expiring))
     }) {
@@ -196,8 +202,23 @@ async fn cluster_of_9dade1df_opens_whole() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn cluster_of_d9ce6b04_opens_whole() -> Result<()> {
+    opens_whole("d9ce6b04", 6).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn bucket_of_9dade1df_alone_restores_its_cluster() -> Result<()> {
-    let mut stored = StoredCluster::prepare("9dade1df").await?;
+    bucket_restores("9dade1df").await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn bucket_of_d9ce6b04_alone_restores_its_cluster() -> Result<()> {
+    bucket_restores("d9ce6b04").await
+}
+
+async fn bucket_restores(revision: &str) -> Result<()> {
+    let mut stored = StoredCluster::prepare(revision).await?;
+    let level = stored.manifest.feature_level;
     stored.cluster.destroy()?;
     let (bucket, folder) = (
         stored::bucket(&stored.cluster),
@@ -209,7 +230,7 @@ async fn bucket_of_9dade1df_alone_restores_its_cluster() -> Result<()> {
         "--from",
         &bucket.url,
         &bucket.flags[0],
-        // Its points name no interval, so the wait for silence would take two minutes.
+        // The points of 1.0.0 name no interval, so the wait for silence would take two minutes.
         "--force",
         "-o",
         "json",
@@ -224,7 +245,7 @@ async fn bucket_of_9dade1df_alone_restores_its_cluster() -> Result<()> {
     let old_id = report["old_cluster_id"].as_str().context("the old id")?;
     assert!(expected.facts.contains(&format!("cluster {old_id}")));
     let mut found = wait::until("every partition and group", READY, async || {
-        Inventory::of(&admin, 5).await
+        Inventory::of(&admin, level).await
     })
     .await?;
     for facts in [&mut found.facts, &mut expected.facts] {
@@ -232,7 +253,11 @@ async fn bucket_of_9dade1df_alone_restores_its_cluster() -> Result<()> {
     }
     found.equals(expected)?;
     logins_hold(&stored.cluster, &stored.manifest).await?;
-    level_5::work_goes_on(&stored, &client).await
+    level_5::work_goes_on(&stored, &client).await?;
+    if level >= 6 {
+        level_6::work_goes_on(&stored, &client).await?;
+    }
+    Ok(())
 }
 
 /// Follows the recipe of `docs/operating/upgrades.md`.
