@@ -33,6 +33,9 @@ pub fn with_kafka_libraries(scratch: &Path, requirements: &str) -> Result<PathBu
 
 /// Returns a virtual environment with the packages of a requirements file; its interpreter is
 /// `bin/python`. It is created and cached in `scratch`, for which tests pass `CARGO_TARGET_TMPDIR`.
+///
+/// The nearest `.python-version` names the Python. If a `.pth` file has the requirements file's
+/// name, the interpreter runs it at each start.
 pub fn environment(scratch: &Path, requirements: &Path) -> Result<PathBuf> {
     let name = [
         requirements.parent().and_then(Path::file_name),
@@ -44,7 +47,9 @@ pub fn environment(scratch: &Path, requirements: &Path) -> Result<PathBuf> {
         .map(|part| part.to_string_lossy())
         .collect();
     let folder = scratch.join(name.join("-"));
-    let wanted = std::fs::read_to_string(requirements)?;
+    let python = interpreter(requirements)?;
+    let startup = std::fs::read_to_string(requirements.with_extension("pth")).unwrap_or_default();
+    let wanted = format!("{python}\n{startup}{}", std::fs::read_to_string(requirements)?);
     let installed = folder.join("installed.txt");
     std::fs::create_dir_all(scratch)?;
     // Tests run concurrently in separate processes, and only one may create the environment.
@@ -53,14 +58,22 @@ pub fn environment(scratch: &Path, requirements: &Path) -> Result<PathBuf> {
     if std::fs::read_to_string(&installed).is_ok_and(|text| text == wanted) {
         return Ok(folder);
     }
-    run(Command::new("python3")
-        .args(["-m", "venv", "--clear"])
-        .arg(&folder))?;
+    run(Command::new(&python).args(["-m", "venv", "--clear"]).arg(&folder))?;
     run(Command::new(folder.join("bin/python"))
         .args(["-m", "pip", "install", "--quiet", "--no-compile", "-r"])
         .arg(requirements))?;
+    let packages = folder.join("lib").join(python).join("site-packages");
+    std::fs::write(packages.join("startup.pth"), startup)?;
     std::fs::write(installed, wanted)?;
     Ok(folder)
+}
+
+/// Returns the name of the Python for a requirements file, such as `python3.15`.
+fn interpreter(requirements: &Path) -> Result<String> {
+    let mut folders = requirements.ancestors();
+    let version = folders.find_map(|folder| std::fs::read_to_string(folder.join(".python-version")).ok());
+    let version = version.with_context(|| format!("{} has no .python-version", requirements.display()))?;
+    Ok(format!("python{}", version.trim()))
 }
 
 fn run(command: &mut Command) -> Result<()> {

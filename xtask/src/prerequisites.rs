@@ -2,11 +2,16 @@
 //! bindings. Missing tools are installed if that needs no prompt. Otherwise the error names the
 //! command to run.
 
+mod toolchains;
+
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::Mutex;
 
 use anyhow::{Context, Result, bail};
+
+use toolchains::{GO, MAVEN, NODE, OLDER_PYTHON, require};
+pub(crate) use toolchains::{JDK, PYTHON};
 
 /// Held while packages are looked for and installed. apt-get fails if it is already running.
 static APT: Mutex<()> = Mutex::new(());
@@ -31,43 +36,6 @@ const BUILD: &[Need] = &[
     },
 ];
 
-const NODE: Need = Need {
-    what: "Node.js with npm",
-    packages: &["nodejs", "npm"],
-    present: || runs("node") && runs("npm"),
-};
-
-const PYTHON: Need = Need {
-    what: "Python 3 with venv",
-    packages: &["python3", "python3-venv"],
-    present: || {
-        Command::new("python3")
-            .args(["-c", "import ensurepip, venv"])
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .status()
-            .is_ok_and(|status| status.success())
-    },
-};
-
-const GO: Need = Need {
-    what: "Go",
-    packages: &["golang-go"],
-    present: || runs("go"),
-};
-
-const JDK: Need = Need {
-    what: "a JDK",
-    packages: &["default-jdk-headless"],
-    present: || runs("javac"),
-};
-
-const MAVEN: Need = Need {
-    what: "Maven",
-    packages: &["maven"],
-    present: || runs("mvn"),
-};
-
 const JQ: Need = Need {
     what: "jq",
     packages: &["jq"],
@@ -82,7 +50,6 @@ const CHROMIUM: Need = Need {
 
 const TESTS: &[Need] = &[
     CHROMIUM,
-    NODE,
     Need {
         what: "curl",
         packages: &["curl"],
@@ -94,19 +61,9 @@ const TESTS: &[Need] = &[
         present: || runs("kcat"),
     },
     JQ,
-    PYTHON,
-    JDK,
-    MAVEN,
 ];
 
 const JUDGES: &[Need] = &[
-    // Debian 12's packages of these two are too old: franz-go needs Go 1.26, which Go 1.21 or later
-    // fetches by itself, and @platformatic/kafka needs Node.js 20.19.
-    GO,
-    NODE,
-    // Kafka's broker needs Java 17 or later.
-    JDK,
-    MAVEN,
     Need {
         what: "Debian's awscli",
         packages: &["awscli"],
@@ -148,7 +105,6 @@ const KUBERNETES: &[Need] = &[
         present: || runs("iptables") && runs("ip") && runs("openssl") && runs("curl"),
     },
     JQ,
-    PYTHON,
 ];
 
 /// Ensures that the workspace can be built.
@@ -173,11 +129,13 @@ fn check_system(system: &str) -> Result<()> {
 
 /// Ensures that the third-party tools that tests run are installed.
 pub(crate) fn for_tests() -> Result<()> {
+    require(&[PYTHON, OLDER_PYTHON, NODE, JDK, MAVEN])?;
     ensure(TESTS)
 }
 
 /// Ensures that third-party test suites can be built.
 pub(crate) fn for_judges() -> Result<()> {
+    require(&[GO, NODE, JDK, MAVEN])?;
     ensure(JUDGES)
 }
 
@@ -201,7 +159,8 @@ pub(crate) fn for_own_network() -> Result<()> {
 
 /// Ensures that the console can be photographed.
 pub(crate) fn for_pictures() -> Result<()> {
-    ensure(&[CHROMIUM, NODE])
+    for_javascript()?;
+    ensure(&[CHROMIUM])
 }
 
 /// Ensures that a base image can be built.
@@ -211,23 +170,24 @@ pub(crate) fn for_image() -> Result<()> {
 
 /// Ensures that a Kubernetes node can be started.
 pub(crate) fn for_kubernetes() -> Result<()> {
+    for_python()?;
     ensure(KUBERNETES)
 }
 
 pub(crate) fn for_javascript() -> Result<()> {
-    ensure(&[NODE])
+    require(&[NODE])
 }
 
 pub(crate) fn for_python() -> Result<()> {
-    ensure(&[PYTHON])
+    require(&[PYTHON])
 }
 
 pub(crate) fn for_java() -> Result<()> {
-    ensure(&[JDK, MAVEN])
+    require(&[JDK, MAVEN])
 }
 
 pub(crate) fn for_go() -> Result<()> {
-    ensure(&[GO])
+    require(&[GO])
 }
 
 fn ensure(needs: &[Need]) -> Result<()> {

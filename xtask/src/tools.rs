@@ -6,7 +6,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-use crate::prerequisites;
+use crate::prerequisites::{self, PYTHON};
 use crate::run::{build_folder, output_of, run, workspace_root};
 
 /// The folder of the files that pin the linters' versions.
@@ -72,13 +72,18 @@ pub(crate) fn npm_modules(name: &str, pins: &str) -> Result<PathBuf> {
 pub(crate) fn from_pypi(program: &str) -> Result<PathBuf> {
     prerequisites::for_python()?;
     let requirements = workspace_root().join(PINS).join("requirements.txt");
-    let folder = installed("pypi", &read(&requirements)?, |folder| {
-        let mut venv = Command::new("python3");
+    let folder = installed("pypi", &python_pins(&requirements)?, |folder| {
+        let mut venv = Command::new(PYTHON.program);
         venv.args(["-m", "venv"]).arg(folder);
-        run(venv, "python3 -m venv")?;
+        run(venv, "python -m venv")?;
         pip_install(Command::new(folder.join("bin/pip")), &requirements)
     })?;
     Ok(folder.join("bin").join(program))
+}
+
+/// Returns the pins of a virtual environment, which has to be made again for another Python.
+pub(crate) fn python_pins(requirements: &Path) -> Result<String> {
+    Ok(format!("{}\n{}", PYTHON.program, read(requirements)?))
 }
 
 /// Returns a program from `PATH` if it has this version, and otherwise conda-forge's build.

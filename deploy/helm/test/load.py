@@ -63,7 +63,7 @@ def gauges(host: str) -> tuple[float, float] | None:
         connection.request("GET", "/metrics")
         response = connection.getresponse()
         lines = response.read().decode().splitlines()
-    except (OSError, http.client.HTTPException):
+    except OSError, http.client.HTTPException:
         return None
     finally:
         connection.close()

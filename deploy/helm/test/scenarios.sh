@@ -8,7 +8,7 @@ trap '[ $? = 0 ] || { echo "FAILED"; kubectl get pods; } >&2' EXIT
 
 fail() { echo "$*" >&2; exit 1; }
 step() { echo "--- $SECONDS s: $*"; }
-load() { python3 "$here/load.py" "$@"; }
+load() { python3.15 "$here/load.py" "$@"; }
 
 # recipe HEADING: runs the commands that the manual has under this heading.
 recipe() {

@@ -8,8 +8,7 @@ use tidelog_tests::kafka::sources;
 use tokio::sync::OnceCell;
 
 const RABBITMQ_VERSION: &str = "4.2.5";
-/// The newest releases need Go 1.27.
-const NATS_VERSION: &str = "2.14.9";
+const NATS_VERSION: &str = "2.15.4";
 
 /// Returns the prefix of conda-forge's RabbitMQ and Erlang. Debian's package is older, and starts a
 /// service.

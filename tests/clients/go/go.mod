@@ -1,10 +1,10 @@
 module probe
 
-go 1.26.0
+go 1.27.0
 
 require (
-	github.com/IBM/sarama v1.62.0
+	github.com/IBM/sarama v1.63.0
 	github.com/segmentio/kafka-go v0.4.51
-	github.com/twmb/franz-go v1.22.4
-	github.com/xdg-go/scram v1.2.0
+	github.com/twmb/franz-go v1.22.6
+	github.com/xdg-go/scram v1.4.1
 )

@@ -9,14 +9,13 @@
 
   <properties>
     <kafka.version>4.4.0</kafka.version>
-    <mirror.version>4.3.2</mirror.version>
   </properties>
 
   <dependencies>
     <dependency>
       <groupId>org.apache.logging.log4j</groupId>
       <artifactId>log4j-slf4j-impl</artifactId>
-      <version>2.25.5</version>
+      <version>2.26.1</version>
     </dependency>
   </dependencies>
 
@@ -28,7 +27,7 @@
         <dependency>
           <groupId>com.fasterxml.jackson.core</groupId>
           <artifactId>jackson-databind</artifactId>
-          <version>2.19.2</version>
+          <version>2.23.1</version>
         </dependency>
         <dependency>
           <groupId>org.bitbucket.b_c</groupId>
@@ -85,23 +84,22 @@
         <dependency>
           <groupId>no.nav.security</groupId>
           <artifactId>mock-oauth2-server</artifactId>
-          <version>2.3.0</version>
+          <version>6.0.2</version>
         </dependency>
       </dependencies>
     </profile>
-    <!-- MirrorMaker has a version of its own, so it gets a class path of its own. -->
     <profile>
       <id>mirror-maker</id>
       <dependencies>
         <dependency>
           <groupId>org.apache.kafka</groupId>
           <artifactId>connect-mirror</artifactId>
-          <version>${mirror.version}</version>
+          <version>${kafka.version}</version>
         </dependency>
         <dependency>
           <groupId>org.apache.kafka</groupId>
           <artifactId>kafka-tools</artifactId>
-          <version>${mirror.version}</version>
+          <version>${kafka.version}</version>
         </dependency>
       </dependencies>
     </profile>
@@ -111,7 +109,7 @@
     <plugins>
       <plugin>
         <artifactId>maven-dependency-plugin</artifactId>
-        <version>3.8.1</version>
+        <version>3.11.0</version>
       </plugin>
     </plugins>
   </build>

@@ -86,8 +86,7 @@ await run({
     await createTopic(topic)
     const headers = new Map([['city', 'Zürich']])
     const timestamp = BigInt(Date.now())
-    // The library has zstd only with Node.js 22 or later.
-    const codecs = ['none', 'gzip', 'snappy', 'lz4']
+    const codecs = ['none', 'gzip', 'snappy', 'lz4', 'zstd']
     const sent = codecs.map(key => ({ key, value: key.repeat(1000), headers, timestamp }))
     const producer = newProducer()
     for (const message of sent) {

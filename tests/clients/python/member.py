@@ -150,7 +150,7 @@ class Member:
         while not self.is_leaving and not self.refusal:
             try:
                 self.serve(self.groups())
-            except (grpc.RpcError, Retry):
+            except grpc.RpcError, Retry:
                 time.sleep(PAUSE_S)
             except Refusal as refusal:
                 self.lease_end, self.refusal = 0.0, refusal

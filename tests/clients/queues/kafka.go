@@ -50,7 +50,7 @@ func (k *kafka) prepare(ctx context.Context) error {
 		ResourceType: kmsg.ConfigResourceTypeGroupConfig,
 		ResourceName: k.group,
 		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{
-			{Name: "share.auto.offset.reset", Value: kmsg.StringPtr("earliest")},
+			{Name: "share.auto.offset.reset", Value: new("earliest")},
 		},
 	}}
 	response, err := request.RequestWith(ctx, k.client)

@@ -1,9 +1,9 @@
 module load
 
-go 1.26.0
+go 1.27.0
 
 require (
-	github.com/confluentinc/confluent-kafka-go/v2 v2.14.1
+	github.com/confluentinc/confluent-kafka-go/v2 v2.16.1
 	github.com/nats-io/nats.go v1.56.0
 	github.com/rabbitmq/amqp091-go v1.17.0
 )

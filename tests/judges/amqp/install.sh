@@ -25,7 +25,7 @@ once() {
 }
 
 environment() {
-  python3 -m venv .
+  python3.15 -m venv .
   bin/python -m pip install --quiet -r "$1"
 }
 

@@ -47,7 +47,7 @@ class Connection(Endpoint):
             parameters, self.replies.put_nowait, self.on_close, self.on_close
         )
 
-    async def channel(self) -> "Channel":
+    async def channel(self) -> Channel:
         if self.refusal:
             raise self.refusal
         channel = Channel(self)

@@ -46,7 +46,7 @@ class Run:
     trace: list[tuple[Outcome, Scope]] = field(default_factory=list)
     finding: Finding | None = None
 
-    def agrees(self, other: "Run") -> bool:
+    def agrees(self, other: Run) -> bool:
         """True if RabbitMQ did the same in both runs, as far as both went."""
         pairs = zip(self.trace, other.trace)
         return not any(any(differences(a, b, scope)) for (a, scope), (b, _) in pairs)

@@ -11,8 +11,9 @@ shift
 here=$(dirname "$(realpath "$0")")
 root=$here/../../..
 version=$(sed -n 's/^const RABBITMQ_VERSION.*"\(.*\)";/\1/p' "$root/proving/src/others/programs.rs")
+python=python$(<"$root/.python-version")
 scratch=${TIDELOG_SCRATCH:-${CARGO_TARGET_DIR:-$root/target}/tmp}
-tools=$(realpath -m "$scratch/differential-$version")
+tools=$(realpath -m "$scratch/differential-$version-$python")
 # Tests and the demo choose their ports from 21000 on.
 port=${FIRST_PORT:-20800}
 
@@ -20,7 +21,7 @@ if ! cmp -s "$here/requirements.txt" "$tools/installed"; then
     rm -rf "$tools"
     micromamba create --yes --quiet --override-channels --channel conda-forge \
         --prefix "$tools/conda" "rabbitmq-server==$version"
-    python3 -m venv "$tools/python"
+    "$python" -m venv "$tools/python"
     "$tools/python/bin/pip" install --quiet -r "$here/requirements.txt"
     cp "$here/requirements.txt" "$tools/installed"
 fi

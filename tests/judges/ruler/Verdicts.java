@@ -24,7 +24,7 @@ public final class Verdicts {
         Machine machine = Machine.builder().withStructuredMatching(!fields[0].equals("older")).build();
         try {
             machine.addRule("policy", fields[1]);
-        } catch (IOException | IllegalArgumentException refusal) {
+        } catch (IOException | IllegalArgumentException _) {
             return "refused";
         }
         var verdicts = new StringBuilder();
@@ -37,7 +37,7 @@ public final class Verdicts {
     private static boolean matches(Machine machine, String message) throws Exception {
         try {
             return !machine.rulesForJSONEvent(message).isEmpty();
-        } catch (IOException | IllegalArgumentException notAnObject) {
+        } catch (IOException | IllegalArgumentException _) {
             return false;
         }
     }

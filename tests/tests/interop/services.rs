@@ -30,12 +30,9 @@ fn examples() -> PathBuf {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn python_service_handles_each_order_once() -> Result<()> {
-    let installed = std::fs::read_to_string(python::kafka_programs().join("requirements.txt"))?;
-    for wanted in std::fs::read_to_string(examples().join("python/requirements.txt"))?.lines() {
-        let is_installed = installed.lines().any(|line| line == wanted);
-        ensure!(is_installed, "the tests' environment lacks {wanted}");
-    }
-    let python = python::with_kafka_libraries(Path::new(env!("CARGO_TARGET_TMPDIR")), "requirements.txt")?;
+    let requirements = examples().join("python/requirements.txt");
+    let scratch = Path::new(env!("CARGO_TARGET_TMPDIR")).join("examples");
+    let python = python::environment(&scratch, &requirements)?.join("bin/python");
     let command = || {
         let mut command = Command::new(&python);
         command.arg(examples().join("python/inventory.py"));

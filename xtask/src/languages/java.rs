@@ -32,7 +32,7 @@ pub(super) fn check(files: &Files) -> Result<()> {
             ])
             .args([
                 "--release",
-                "17",
+                prerequisites::JDK.version,
                 "-encoding",
                 "UTF-8",
                 "-proc:none",

@@ -59,7 +59,7 @@ fn check_scripts(files: &Files, scripts: &[&Path]) -> Result<()> {
 fn tsc(files: &Files) -> Result<Command> {
     let mut tsc = files.command(from_npm("tsc")?);
     tsc.args(["--allowJs", "--checkJs", "--strict", "--noEmit"])
-        .args(["--target", "es2023", "--module", "preserve", "--skipLibCheck"])
+        .args(["--target", "es2025", "--module", "preserve", "--skipLibCheck"])
         .args(["--pretty", "false"]);
     Ok(tsc)
 }

@@ -6,6 +6,7 @@ use std::process::Command;
 use anyhow::Result;
 
 use super::files::{Files, Report, by_folder, libraries_name};
+use crate::prerequisites::PYTHON;
 use crate::run::{build_folder, run};
 use crate::tools::{self, from_pypi};
 
@@ -47,10 +48,10 @@ fn is_test(file: &Path) -> bool {
 fn python_with(files: &Files, requirements: &Path) -> Result<PathBuf> {
     let name = libraries_name(requirements);
     let requirements = files.root.join(requirements);
-    let folder = tools::installed(&name, &tools::read(&requirements)?, |folder| {
-        let mut venv = Command::new("python3");
+    let folder = tools::installed(&name, &tools::python_pins(&requirements)?, |folder| {
+        let mut venv = Command::new(PYTHON.program);
         venv.args(["-m", "venv", "--without-pip"]).arg(folder);
-        run(venv, "python3 -m venv")?;
+        run(venv, "python -m venv")?;
         let mut pip = Command::new(from_pypi("pip")?);
         pip.arg("--python").arg(folder);
         tools::pip_install(pip, &requirements)

@@ -12,7 +12,7 @@ use crate::by_name::Suite;
 
 const LIST: &str = include_str!("../../../../tests/judges/franz-go.txt");
 const MODULE: &str = "github.com/twmb/franz-go";
-const VERSION: &str = "v1.22.4";
+const VERSION: &str = "v1.22.6";
 
 pub(crate) async fn judge(folder: &Path, only: &[String]) -> Result<()> {
     let listed = list::read(LIST, only)?;

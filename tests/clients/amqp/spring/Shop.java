@@ -130,6 +130,7 @@ public class Shop {
   }
 
   /** The short delay overtakes the long one, and is not cut short. */
+  @SuppressWarnings("removal") // Spring is dropping these calls, but its users' programs have them.
   void delayed() {
     var exchange = new DirectExchange("spring." + UUID.randomUUID());
     exchange.setDelayed(true);

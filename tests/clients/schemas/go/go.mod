@@ -1,6 +1,6 @@
 module serializers
 
-go 1.26.0
+go 1.27.0
 
 require (
 	github.com/hamba/avro/v2 v2.31.0

@@ -64,7 +64,7 @@ fn go_finding_counts_unless_its_file_is_exempt() {
     let function = |body: &str| format!("package app\n\nfunc two(a int) int {{\n{body}\n}}\n");
     let mut checkout = Checkout::new("go");
     checkout
-        .write("app/go.mod", "module app\n\ngo 1.19\n")
+        .write("app/go.mod", "module app\n\ngo 1.27\n")
         .write(
             "app/old.go",
             "package app\nfunc one(a int) int { a = a; return a }",

@@ -47,8 +47,7 @@ pub(super) async fn build(folder: &Path, part: &str) -> Result<Command> {
 pub(crate) async fn with_node(source: &str, copy: PathBuf) -> Result<Command> {
     let installed = node::install(source, copy).await?;
     let mut command = Command::new("node");
-    // The SDK warns of the end of its support for Node.js 20.
-    command.arg("--no-warnings").arg(installed.join("orders.js"));
+    command.arg(installed.join("orders.js"));
     Ok(command)
 }
 
