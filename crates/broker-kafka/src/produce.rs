@@ -90,11 +90,12 @@ fn read(call: &Call, request: Request) -> Result<(TopicKeys, Produce), Response>
     Ok(decode(call.version(), frame_bytes, acks(message.acks), message))
 }
 
+/// `acks=1` waits for the replicas too. It is the default of sarama and aiokafka, and a record that
+/// only its leader has is lost in any change of leader.
 fn acks(number: i16) -> Result<Acks, Refusal> {
     match number {
-        -1 => Ok(Acks::All),
+        -1 | 1 => Ok(Acks::All),
         0 => Ok(Acks::None),
-        1 => Ok(Acks::Leader),
         _ => {
             let text = format!("invalid acks = {number}");
             Err(Refusal::new(ErrorCode::InvalidRequiredAcks, text).with_advice("use all (-1), 1 or 0"))

@@ -3,6 +3,7 @@
 //! used throughout the workspace.
 
 mod absent;
+mod acks;
 mod acls;
 mod admin;
 mod everything;
