@@ -104,7 +104,7 @@ impl Transactions for TransactionsApi {
             let group = convert::group_id(&commit.group_id)?;
             let offsets = TransactionOffsets {
                 producer: producer_from(request.producer)?,
-                adds: true,
+                connection: None,
                 group: group.clone(),
                 member: convert::member(&commit.member_id, commit.member_epoch)?,
                 instance_id: None,
@@ -112,7 +112,8 @@ impl Transactions for TransactionsApi {
             };
             let id = request.transactional_id.parse()?;
             let mut response = v1::CommitResponse::default();
-            for part in self.service.commit_offsets(&caller, &id, offsets, within).await? {
+            let parts = self.service.commit_offsets(&caller, &id, offsets, within).await?;
+            for part in parts.expect("only a request that names its connection can be late") {
                 let failures = self.groups.committed(&group, part, within).await?;
                 response
                     .failures

@@ -12,7 +12,6 @@
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
@@ -48,9 +47,6 @@ const CLOSE_DELAY: Duration = Duration::from_millis(250);
 /// Time after which an unread response stops shrinking the fetches of others. It stays charged, so
 /// its connection is closed if they need the memory.
 const SLOW_READER: Duration = Duration::from_secs(5);
-
-/// The number of the next connection, to any listener.
-static NEXT_CONNECTION: AtomicU64 = AtomicU64::new(0);
 
 /// A request in the response queue.
 struct QueuedRequest {
@@ -245,7 +241,7 @@ impl KafkaProtocol {
         let invalidated = sasl.invalidated();
         let frames = Frames::new(reads, Arc::clone(&usage), message_timeout);
         let connection = Arc::new(Connection {
-            number: NEXT_CONNECTION.fetch_add(1, Ordering::Relaxed),
+            number: self.api.transactions.number_connection(),
             ..Connection::default()
         });
         let client = Client {

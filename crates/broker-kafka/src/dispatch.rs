@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
+use futures::FutureExt;
 use tidelog_broker_net::Charge;
 use tidelog_kafka::apis::ServedRequest;
 use tidelog_kafka::messages::ApiKey;
@@ -164,10 +165,10 @@ fn route(call: Call, request: Request) -> PendingResponse {
         ApiKey::AlterUserScramCredentials => handle(call, request, credentials::alter),
         ApiKey::UpdateFeatures => handle(call, request, unsupported::update_features),
         ApiKey::DescribeProducers => handle(call, request, producers::describe),
-        ApiKey::AddPartitionsToTxn => handle(call, request, transactions::add_partitions),
-        ApiKey::AddOffsetsToTxn => handle(call, request, transactions::add_offsets),
-        ApiKey::TxnOffsetCommit => handle(call, request, transactions::commit_offsets),
-        ApiKey::EndTxn => Box::pin(transactions::end(call, request)),
+        ApiKey::AddPartitionsToTxn => handle_or_close(call, request, transactions::add_partitions),
+        ApiKey::AddOffsetsToTxn => handle_or_close(call, request, transactions::add_offsets),
+        ApiKey::TxnOffsetCommit => handle_or_close(call, request, transactions::commit_offsets),
+        ApiKey::EndTxn => handle_or_close(call, request, transactions::end),
         ApiKey::ListTransactions => handle(call, request, transaction_admin::list),
         ApiKey::DescribeTransactions => handle(call, request, transaction_admin::describe),
         ApiKey::WriteTxnMarkers => handle(call, request, transaction_admin::abort_hanging),
@@ -195,11 +196,25 @@ where
     M::Response: Send + Sync,
     A: Future<Output = M::Response> + Send,
 {
+    handle_or_close(call, request, |call, message| handler(call, message).map(Some))
+}
+
+/// Like [`handle`], but closes the connection if the handler has no response.
+fn handle_or_close<M, A>(
+    call: Call,
+    request: Request,
+    handler: impl FnOnce(Call, M) -> A + Send + 'static,
+) -> PendingResponse
+where
+    M: ServedRequest + Send,
+    M::Response: Send + Sync,
+    A: Future<Output = Option<M::Response>> + Send,
+{
     Box::pin(async move {
         match call.read::<M>(request) {
             Ok(message) => {
                 let response = handler(call.clone(), message).await;
-                call.respond::<M>(&response)
+                response.map_or(Response::Close, |response| call.respond::<M>(&response))
             }
             Err(ended) => ended,
         }

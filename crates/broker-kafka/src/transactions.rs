@@ -1,8 +1,10 @@
 //! The requests of transactional producers, besides Produce and InitProducerId.
+//!
+//! A request that may be [meant for an earlier transaction](tidelog_transaction::late) gets no
+//! response, which closes its connection.
 
 use tidelog_broker::service::transactions::{MAX_WAIT, TransactionOffsets};
 use tidelog_broker::service::{DecodeResult, TopicRef};
-use tidelog_kafka::Request;
 use tidelog_kafka::errors::is_new_dialect;
 use tidelog_kafka::messages::add_partitions_to_txn_response::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnTopicResult,
@@ -21,7 +23,6 @@ use tidelog_types::{ErrorCode, PartitionIndex, ProducerIdentity, Refusal, Transa
 use crate::call::Call;
 use crate::commits;
 use crate::groups::{codes, group_id, instance_id, member};
-use crate::response::Response;
 
 fn producer(id: ProducerId, epoch: i16) -> Result<ProducerIdentity, Refusal> {
     ProducerIdentity::from_wire(id.0, epoch).ok_or_else(|| {
@@ -33,7 +34,7 @@ fn producer(id: ProducerId, epoch: i16) -> Result<ProducerIdentity, Refusal> {
 pub(crate) async fn add_partitions(
     call: Call,
     request: AddPartitionsToTxnRequest,
-) -> AddPartitionsToTxnResponse {
+) -> Option<AddPartitionsToTxnResponse> {
     let topics = request.v3_and_below_topics;
     let mut partitions = Vec::new();
     for topic in &topics {
@@ -49,10 +50,10 @@ pub(crate) async fn add_partitions(
         )?;
         call.api
             .transactions
-            .add_partitions(&call.caller, (&id, producer), &partitions)
+            .add_partitions(&call.caller, (&id, producer), &partitions, call.connection.number)
             .await
     };
-    let codes = match adding.await {
+    let codes = match adding.await.transpose()? {
         Ok(results) => results.iter().map(|result| call.outcome(result).0).collect(),
         Err(refused) => vec![call.code(refused.code); partitions.len()],
     };
@@ -67,23 +68,29 @@ pub(crate) async fn add_partitions(
             .with_results_by_partition(results.collect())
             .with_name(topic.name)
     });
-    AddPartitionsToTxnResponse::default().with_results_by_topic_v3_and_below(topics.collect())
+    Some(AddPartitionsToTxnResponse::default().with_results_by_topic_v3_and_below(topics.collect()))
 }
 
-pub(crate) async fn add_offsets(call: Call, request: AddOffsetsToTxnRequest) -> AddOffsetsToTxnResponse {
+pub(crate) async fn add_offsets(
+    call: Call,
+    request: AddOffsetsToTxnRequest,
+) -> Option<AddOffsetsToTxnResponse> {
     let adding = async {
         let (id, group) = (request.transactional_id.parse()?, group_id(&request.group_id)?);
         let producer = producer(request.producer_id, request.producer_epoch)?;
         call.api
             .transactions
-            .add_group(&call.caller, (&id, producer), &group)
+            .add_group(&call.caller, (&id, producer), &group, call.connection.number)
             .await
     };
-    let added = adding.await;
-    AddOffsetsToTxnResponse::default().with_error_code(call.outcome(&added).0)
+    let added = adding.await.transpose()?;
+    Some(AddOffsetsToTxnResponse::default().with_error_code(call.outcome(&added).0))
 }
 
-pub(crate) async fn commit_offsets(call: Call, request: TxnOffsetCommitRequest) -> TxnOffsetCommitResponse {
+pub(crate) async fn commit_offsets(
+    call: Call,
+    request: TxnOffsetCommitRequest,
+) -> Option<TxnOffsetCommitResponse> {
     let committing = async {
         let (id, offsets) = (request.transactional_id.parse()?, offsets_of(&call, &request)?);
         let group = offsets.group.clone();
@@ -91,9 +98,12 @@ pub(crate) async fn commit_offsets(call: Call, request: TxnOffsetCommitRequest) 
             .api
             .transactions
             .commit_offsets(&call.caller, &id, offsets, MAX_WAIT);
-        commits::wait(&call, &group, parts.await?).await
+        match parts.await? {
+            Some(parts) => commits::wait(&call, &group, parts).await.map(Some),
+            None => Ok(None),
+        }
     };
-    let committed = committing.await;
+    let committed = committing.await.transpose()?;
     let refused = committed.as_ref().map(|failures| codes(&call, failures));
     let topics = request.topics.iter().map(|topic| {
         let partitions = topic.partitions.iter().map(|partition| {
@@ -113,7 +123,7 @@ pub(crate) async fn commit_offsets(call: Call, request: TxnOffsetCommitRequest) 
             .with_name(topic.name.clone())
             .with_partitions(partitions.collect())
     });
-    TxnOffsetCommitResponse::default().with_topics(topics.collect())
+    Some(TxnOffsetCommitResponse::default().with_topics(topics.collect()))
 }
 
 fn offsets_of(call: &Call, request: &TxnOffsetCommitRequest) -> DecodeResult<TransactionOffsets> {
@@ -129,7 +139,8 @@ fn offsets_of(call: &Call, request: &TxnOffsetCommitRequest) -> DecodeResult<Tra
     });
     Ok(TransactionOffsets {
         producer: producer(request.producer_id, request.producer_epoch)?,
-        adds: is_new_dialect(ApiKey::TxnOffsetCommit, call.version()),
+        connection: (!is_new_dialect(ApiKey::TxnOffsetCommit, call.version()))
+            .then_some(call.connection.number),
         group: group_id(&request.group_id)?,
         member: member(&request.member_id, request.generation_id_or_member_epoch)?,
         instance_id: instance_id(request.group_instance_id.as_ref())?,
@@ -137,12 +148,7 @@ fn offsets_of(call: &Call, request: &TxnOffsetCommitRequest) -> DecodeResult<Tra
     })
 }
 
-/// Handles EndTxn. A request that may be meant for an earlier transaction closes its connection.
-pub(crate) async fn end(call: Call, request: Request) -> Response {
-    let request = match call.read::<EndTxnRequest>(request) {
-        Ok(request) => request,
-        Err(ended) => return ended,
-    };
+pub(crate) async fn end(call: Call, request: EndTxnRequest) -> Option<EndTxnResponse> {
     let raises = is_new_dialect(ApiKey::EndTxn, call.version());
     let ending = async {
         let end = End {
@@ -156,17 +162,15 @@ pub(crate) async fn end(call: Call, request: Request) -> Response {
         call.api.transactions.end(&call.caller, &id, end, MAX_WAIT).await
     };
     let response = EndTxnResponse::default();
-    let response = match ending.await {
-        Ok(None) => return Response::Close,
-        Ok(Some(next)) if raises => response
+    Some(match ending.await.transpose()? {
+        Ok(next) if raises => response
             .with_producer_id(ProducerId(next.id.0.cast_signed()))
             .with_producer_epoch(next.epoch.0.cast_signed()),
         // The cluster has aborted the transaction, and this version cannot carry the new epoch.
-        Ok(Some(next)) if Ok(next) != producer(request.producer_id, request.producer_epoch) => {
+        Ok(next) if Ok(next) != producer(request.producer_id, request.producer_epoch) => {
             response.with_error_code(call.code(ErrorCode::ProducerFenced))
         }
-        Ok(Some(_)) => response,
+        Ok(_) => response,
         Err(refused) => response.with_error_code(call.code(refused.code)),
-    };
-    call.respond::<EndTxnRequest>(&response)
+    })
 }

@@ -9,6 +9,7 @@ use tidelog_types::{
     TransactionOutcome, TransactionalId, UserName,
 };
 
+use crate::late::{Origin, RequestKind};
 use crate::record::IdState;
 
 /// Identifies a request until its reply.
@@ -47,6 +48,20 @@ pub enum Request {
     Describe,
 }
 
+impl Request {
+    /// Returns the producer and the origin of a request that may be late.
+    pub(crate) fn origin(&self) -> Option<(ProducerIdentity, Origin)> {
+        match self {
+            Self::Join(join) => Some((join.producer, join.origin?)),
+            Self::End(end) if !end.raises => {
+                let (kind, connection) = (RequestKind::End, end.connection);
+                Some((end.producer, Origin { kind, connection }))
+            }
+            _ => None,
+        }
+    }
+}
+
 /// Begins an instance, or gives it a new epoch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Init {
@@ -68,6 +83,8 @@ pub struct Join {
     pub adds: bool,
     /// The user that asks.
     pub actor: Option<Arc<Actor>>,
+    /// Set if the client itself asks, which it does only at the coordinator's broker.
+    pub origin: Option<Origin>,
 }
 
 /// Commits or aborts.
@@ -105,7 +122,7 @@ pub enum Reply {
     Number(TransactionNumber),
     /// Nothing was done. Repeat the request with an unused producer id.
     NeedsProducerId,
-    /// The end came by an older connection than the last one, so it may be meant for an earlier
+    /// Nothing was done. The request came by an older connection, so it may be meant for an earlier
     /// transaction. Close that connection: a living client connects and asks again.
     Late,
     /// The ids that were asked for, and whether there are more.

@@ -12,10 +12,11 @@ use tidelog_cluster::holdings::Holdings;
 use tidelog_coordinator::{Machine, NotServed, Now, RefusalOutcome};
 use tidelog_types::fair;
 use tidelog_types::mutant::{self, Mutant};
-use tidelog_types::{Offset, ProducerIdentity, Refusal, TransactionNumber, TransactionalId, UserName};
+use tidelog_types::{Offset, Refusal, TransactionNumber, TransactionalId, UserName};
 
-use crate::command::{Command, Effect, End, EndCause, IdQuery, Reply, Request, RequestId};
+use crate::command::{Command, Effect, EndCause, IdQuery, Reply, Request, RequestId};
 use crate::errors;
+use crate::late::NewestConnections;
 use crate::record::{IdState, Record, memory_bytes};
 use crate::requests::Draft;
 use crate::schedule::Schedule;
@@ -71,8 +72,10 @@ pub struct Coordinator {
     /// The ends that wait for their markers.
     waits: Schedule<RequestId, Wait>,
     waiters: BTreeMap<TransactionalId, Vec<RequestId>>,
-    /// The producer and the connection of each id's last end in the old dialect.
-    connections: BTreeMap<TransactionalId, (ProducerIdentity, u64)>,
+    /// The connections of each id's present producer.
+    connections: BTreeMap<TransactionalId, NewestConnections>,
+    /// Applies to a producer from an earlier coordinator, until it has an entry in `connections`.
+    first_connection: u64,
     forget_at: Duration,
 }
 
@@ -101,7 +104,7 @@ pub struct Decision {
     /// True if the command reports written markers.
     are_markers_written: bool,
     shortage: Option<Shortage>,
-    connection: Option<(TransactionalId, (ProducerIdentity, u64))>,
+    connections: Option<(TransactionalId, NewestConnections)>,
 }
 
 impl Coordinator {
@@ -126,8 +129,17 @@ impl Coordinator {
             waits: Schedule::default(),
             waiters: BTreeMap::new(),
             connections: BTreeMap::new(),
+            first_connection: 0,
             forget_at: Duration::ZERO,
         }
+    }
+
+    /// Sets the number of the broker's next connection. Earlier ones may hold requests that their
+    /// clients have repeated at another coordinator.
+    #[must_use]
+    pub const fn with_first_connection(mut self, first: u64) -> Self {
+        self.first_connection = first;
+        self
     }
 
     /// Updates the metadata. The time of a deleted user's transactions is over at once.
@@ -225,6 +237,7 @@ impl Coordinator {
     }
 
     fn request(&self, request: RequestId, id: &TransactionalId, body: &Request, now: Now) -> Decision {
+        let (is_late, newest) = self.note_origin(id, body);
         let mut draft = self.draft(id, now);
         let room = match body {
             Request::Init(init) if draft.state.is_none() => self.make_room(id, init.user.as_ref(), now),
@@ -236,9 +249,9 @@ impl Coordinator {
             Err((shortage, refusal)) => (Err(refusal), Vec::new(), Some(shortage)),
         };
         let reply = match body {
+            _ if is_late => Ok(Reply::Late),
             Request::Init(init) => draft.init(init, room),
             Request::Join(join) => draft.join(join, room),
-            Request::End(end) if self.is_late(id, end) => Ok(Reply::Late),
             Request::End(end) => draft.end(end),
             Request::Abort => draft.abort(EndCause::Abort),
             Request::Describe => match &draft.state {
@@ -255,9 +268,7 @@ impl Coordinator {
                 decision.records.insert(0, Record { id, state: None });
             }
         }
-        if let (Request::End(end), Ok(Reply::Producer(_))) = (body, &reply) {
-            decision.connection = (!end.raises).then(|| (id.clone(), (end.producer, end.connection)));
-        }
+        decision.connections = newest.map(|newest| (id.clone(), newest));
         // A producer stops at a final error, so a replaced coordinator must not give one.
         let is_final = reply.as_ref().is_err_and(|error| !error.code.is_retriable());
         if is_final && decision.records.is_empty() && *body != Request::Describe {
@@ -343,9 +354,19 @@ impl Coordinator {
         Ok(())
     }
 
-    fn is_late(&self, id: &TransactionalId, end: &End) -> bool {
-        let last = self.connections.get(id).filter(|_| !end.raises);
-        last.is_some_and(|&(producer, connection)| producer == end.producer && connection > end.connection)
+    /// Returns true if the request is late, and else its producer's connections if they must be
+    /// noted. The requests of any other than the present producer change nothing.
+    fn note_origin(&self, id: &TransactionalId, request: &Request) -> (bool, Option<NewestConnections>) {
+        let present = self.ids.get(id).map(|state| state.producer);
+        let Some((_, origin)) = request
+            .origin()
+            .filter(|(producer, _)| Some(*producer) == present)
+        else {
+            return (false, None);
+        };
+        let inherited = NewestConnections::since(self.first_connection);
+        let newest = self.connections.get(id).unwrap_or(&inherited).with(origin);
+        (newest.is_none(), newest)
     }
 
     fn list(&self, request: RequestId, query: &IdQuery) -> Decision {
@@ -554,15 +575,22 @@ impl Machine for Coordinator {
 
     fn apply(&mut self, decision: Decision, end: Option<Offset>, now: Now) {
         self.end = end.unwrap_or(self.end);
+        self.connections.extend(decision.connections);
         for record in &decision.records {
             let before = self.ids.get(&record.id).cloned();
             self.replay(record);
+            // No other coordinator has served a new producer, so any connection will do.
+            if before.as_ref().map(|state| state.producer)
+                != record.state.as_ref().map(|state| state.producer)
+            {
+                self.connections
+                    .insert(record.id.clone(), NewestConnections::since(0));
+            }
             self.set_timers(&record.id, before.as_deref(), now);
         }
         if let Some(shortage) = decision.shortage {
             self.shortages[shortage as usize] += 1;
         }
-        self.connections.extend(decision.connection);
         if let Some((request, wait)) = decision.wait {
             self.waiters.entry(wait.id.clone()).or_default().push(request);
             self.waits.set(&request, now.monotonic + MAX_MARKER_WAIT, wait);

@@ -15,6 +15,7 @@
 //! - [`command`]: inputs and outputs
 //! - [`coordinator`]: the machine, with its timers and waiting requests
 //! - `requests`: the decisions on requests
+//! - [`late`]: recognizes the old dialect's delayed requests
 //! - `schedule`: timeouts, and the pace of markers
 //! - [`view`]: settings, and the metadata that decisions need
 //! - `errors`: messages
@@ -22,6 +23,7 @@
 pub mod command;
 pub mod coordinator;
 mod errors;
+pub mod late;
 pub mod record;
 mod requests;
 mod schedule;
@@ -31,5 +33,6 @@ pub mod view;
 
 pub use command::{Command, Effect, End, EndCause, IdQuery, Init, Join, Reply, Request, RequestId};
 pub use coordinator::Coordinator;
+pub use late::{OffsetConnections, Origin, RequestKind};
 pub use record::{Debt, IdState, LastEnd, OpenState, Phase, Record};
 pub use view::{Settings, View};

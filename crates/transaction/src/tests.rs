@@ -1,5 +1,7 @@
 //! One test for each case of the coordinator's decisions.
 
+mod late;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -60,6 +62,8 @@ struct Rig {
     sent: Vec<(Marker, Vec<TopicIdPartition>)>,
     replies: Vec<Result<Reply, ErrorCode>>,
     next_id: u64,
+    /// The first connection of the next coordinator.
+    first_connection: u64,
 }
 
 impl Rig {
@@ -80,6 +84,7 @@ impl Rig {
             sent: Vec::new(),
             replies: Vec::new(),
             next_id: 0,
+            first_connection: 0,
         }
     }
 
@@ -99,7 +104,8 @@ impl Rig {
     }
 
     fn fail_over(&mut self) {
-        let mut machine = Coordinator::new(self.settings, Arc::new(self.view.clone()));
+        let machine = Coordinator::new(self.settings, Arc::new(self.view.clone()));
+        let mut machine = machine.with_first_connection(self.first_connection);
         self.log.iter().for_each(|record| machine.replay(record));
         self.executor = Executor::new(machine, Offset(self.log.len() as u64), Some(0), self.now());
         self.sent.clear();
@@ -202,6 +208,7 @@ impl Rig {
                 partitions,
                 adds: true,
                 actor: None,
+                origin: None,
             }))
             .unwrap()?
         {
@@ -382,6 +389,7 @@ fn join_without_adding_needs_an_added_partition() {
             partitions: vec![partition(index)],
             adds: false,
             actor: None,
+            origin: None,
         })
     };
     assert!(matches!(rig.ask(verify(0)), Some(Ok(Reply::Number(_)))));
@@ -438,24 +446,6 @@ fn purged_topic_is_owed_nothing() {
     rig.change_view(View::default());
     rig.end(first, Commit, true);
     assert_eq!(rig.phase(), Some(Phase::Complete(Commit)));
-}
-
-#[test]
-fn late_end_does_not_end_the_next_transaction() {
-    let (mut rig, producer) = Rig::open();
-    let by = |connection| {
-        Request::End(End {
-            producer,
-            outcome: Commit,
-            raises: false,
-            connection,
-            fresh: None,
-        })
-    };
-    assert_eq!(rig.ask(by(2)), Some(Ok(Reply::Producer(producer))));
-    rig.join(producer, &[0]).unwrap();
-    assert_eq!(rig.ask(by(1)), Some(Ok(Reply::Late)));
-    assert_eq!(rig.phase(), Some(Phase::Ongoing));
 }
 
 #[test]
@@ -602,6 +592,7 @@ fn deleting_its_user_aborts_an_open_transaction() {
             partitions: vec![partition(0)],
             adds: true,
             actor: Some(Arc::clone(&actor)),
+            origin: None,
         }));
         // The first view is older than the user.
         for (index, has_user, phase) in [

@@ -8,12 +8,14 @@ use kafka_protocol::messages::txn_offset_commit_request::{
 };
 use kafka_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
 use kafka_protocol::messages::{
-    AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, ApiKey, DescribeTransactionsRequest, EndTxnRequest,
-    FetchRequest, FindCoordinatorRequest, GroupId, InitProducerIdRequest, ListTransactionsRequest,
-    ProducerId, TransactionalId, TxnOffsetCommitRequest, WriteTxnMarkersRequest,
+    AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, ApiKey, ApiVersionsRequest,
+    DescribeTransactionsRequest, EndTxnRequest, FetchRequest, FindCoordinatorRequest, GroupId,
+    InitProducerIdRequest, ListTransactionsRequest, ProducerId, TransactionalId, TxnOffsetCommitRequest,
+    WriteTxnMarkersRequest,
 };
 use tidelog_record::{Batch, Compression};
-use tidelog_tests::kafka::KafkaClient;
+use tidelog_tests::cluster::{Cluster, READY};
+use tidelog_tests::kafka::{self, KafkaClient};
 use tidelog_tests::program::Program;
 use tidelog_tests::steps::kafka::{TIMEOUT, batch, produce_to, serve, topic};
 use tidelog_tests::wait;
@@ -286,6 +288,128 @@ async fn late_end_does_not_end_the_next_transaction() -> Result<()> {
     assert_eq!(read(newer).await?.0, 2);
     assert_eq!(producer.end(newer, OLD.1, false).await?, 0);
     assert_eq!(read(newer).await?, (4, vec![1, 1, 0, 1]));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn late_offsets_do_not_count_for_the_next_transaction() -> Result<()> {
+    let (_cluster, address) = serve(&[]).await?;
+    // Like librdkafka, this client sends its offsets on a connection of their own.
+    let older = &mut connect(&address).await?;
+    let newer = &mut connect(&address).await?;
+    let main = &mut connect(&address).await?;
+    let mut producer = Producer::init(main).await?;
+    for offset in [100, 20] {
+        wait::until("the group's coordinator", TIMEOUT, async || {
+            ensure!(producer.add_group(main, 3).await? == 0);
+            ensure!(producer.commit_offset(newer, 3, offset).await? == 0);
+            Ok(())
+        })
+        .await?;
+        if offset == 100 {
+            assert_eq!(producer.end(main, OLD.1, false).await?, 0);
+        }
+    }
+    ensure!(
+        producer.commit_offset(older, 3, 100).await.is_err(),
+        "the connection stays open"
+    );
+    assert_eq!(producer.end(main, OLD.1, true).await?, 0);
+    assert_eq!(
+        offsets::committed(main, 6, "in-transactions", &[0]).await?,
+        [(20, 0)]
+    );
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn late_additions_open_no_transaction() -> Result<()> {
+    let (_cluster, address) = serve(&[]).await?;
+    let for_partition = &mut connect(&address).await?;
+    let for_group = &mut connect(&address).await?;
+    let newer = &mut connect(&address).await?;
+    let mut producer = Producer::init(newer).await?;
+    wait::until("the group's coordinator", TIMEOUT, async || {
+        ensure!(producer.add(newer, 3).await? == 0 && producer.add_group(newer, 3).await? == 0);
+        Ok(())
+    })
+    .await?;
+    assert_eq!(producer.end(newer, OLD.1, true).await?, 0);
+    ensure!(producer.add(for_partition, 3).await.is_err() && producer.add_group(for_group, 3).await.is_err());
+    let request = DescribeTransactionsRequest::default().with_transactional_ids(vec![id()]);
+    let described = newer.call(0, &request).await?.transaction_states.remove(0);
+    assert_eq!(described.transaction_state.as_str(), "CompleteCommit");
+    Ok(())
+}
+
+/// Returns once the broker has accepted the connection, so that the next one is newer.
+async fn connect(address: &str) -> Result<KafkaClient> {
+    let mut client = KafkaClient::connect(address).await?;
+    client.call(0, &ApiVersionsRequest::default()).await?;
+    Ok(client)
+}
+
+/// Connects to each broker.
+async fn connect_all(cluster: &Cluster) -> Result<Vec<KafkaClient>> {
+    let mut clients = Vec::new();
+    for broker in cluster.brokers() {
+        clients.push(connect(&kafka::address(broker)?).await?);
+    }
+    Ok(clients)
+}
+
+/// Returns the index of the broker that coordinates the group, or else the transactional id.
+async fn coordinator(client: &mut KafkaClient, of_group: bool) -> Result<usize> {
+    let request = FindCoordinatorRequest::default()
+        .with_key_type(i8::from(!of_group))
+        .with_key(if of_group { group().0 } else { id().0 });
+    wait::until("a coordinator", TIMEOUT, async || {
+        let found = client.call(2, &request).await?;
+        ensure!(found.error_code == 0, "{found:?}");
+        Ok(usize::try_from(found.node_id.0 - 1)?)
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn connection_from_before_a_failover_is_closed_once() -> Result<()> {
+    for of_group in [true, false] {
+        let mut cluster = Cluster::prepare(3, false, &kafka::LISTEN)?;
+        cluster.disable_sick_marks();
+        cluster.start_all()?;
+        cluster.wait_ready(READY).await?;
+        Program::of(&cluster).ok(&["topic", "create", "t", "-p", "1"])?;
+        let mut older = connect_all(&cluster).await?;
+        let at_id = coordinator(&mut older[0], false).await?;
+        let at_group = coordinator(&mut older[0], true).await?;
+        let producer = Producer::init(&mut older[at_id]).await?;
+        wait::until("the offsets", TIMEOUT, async || {
+            ensure!(producer.add_group(&mut older[at_id], 3).await? == 0);
+            ensure!(producer.commit_offset(&mut older[at_group], 3, 1).await? == 0);
+            Ok(())
+        })
+        .await?;
+        let ask = async |client: &mut KafkaClient| {
+            if of_group {
+                producer.commit_offset(client, 3, 2).await
+            } else {
+                { producer }.end(client, OLD.1, true).await
+            }
+        };
+        let before = if of_group { at_group } else { at_id };
+        cluster.broker(before as u32 + 1).stop().await?;
+        let (after, late) = wait::until("the next coordinator", TIMEOUT, async || {
+            let after = coordinator(&mut older[(before + 1) % 3], of_group).await?;
+            ensure!(after != before);
+            let late = ask(&mut older[after]).await;
+            ensure!(!matches!(late, Ok(1..)), "{late:?}");
+            Ok((after, late))
+        })
+        .await?;
+        ensure!(late.is_err(), "the connection stays open");
+        let mut newer = connect(&kafka::address(&cluster.brokers()[after])?).await?;
+        assert_eq!(ask(&mut newer).await?, 0);
+    }
     Ok(())
 }
 

@@ -10,6 +10,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use super::connections::ConnectionNumbers;
 use super::kind::Kind;
 use super::readings;
 use super::replica_log::ReplicaLog;
@@ -23,6 +24,7 @@ use crate::partition::{ReplicaManager, RoleChange};
 #[derive(Clone, Default)]
 pub struct Coordinators {
     kinds: Arc<RwLock<Vec<Box<dyn Follower>>>>,
+    pub(crate) connections: Arc<ConnectionNumbers>,
 }
 
 /// The components that every coordinator runs on.
@@ -75,6 +77,7 @@ impl Coordinators {
 
     /// Starts or stops a coordinator if the change concerns a state topic. Fast and non-blocking.
     pub fn follow_role(&self, image: &ClusterImage, change: RoleChange) {
+        self.connections.follow_role(image, change);
         for kind in self.kinds.read().iter() {
             kind.follow_role(image, change);
         }

@@ -16,6 +16,7 @@
 //!   (`crate::group`), queues (`crate::share`) and transactions (`crate::transaction`)
 //! - `list`: all kinds on this broker, which get role changes and metadata
 //! - `runtime`: the shards of one kind, and the handles to them
+//! - `connections`: tells the connections from before a coordinator's time
 //! - `reply`: carries replies to waiting callers
 //! - `leader`: finds the broker that coordinates a partition
 //! - `router`, `retry`: take a call to that broker, and repeat it
@@ -27,6 +28,7 @@
 //! - `replica_log`: the implementation of that interface on this broker's replicas
 
 pub(crate) mod actors;
+mod connections;
 mod kind;
 mod leader;
 mod list;
@@ -44,6 +46,7 @@ mod router;
 mod runtime;
 mod shard;
 
+pub use connections::ConnectionNumbers;
 pub use kind::{Kind, Replies};
 pub(crate) use leader::unless_replaced;
 pub use leader::{leader, redirected, until_leader_changes};

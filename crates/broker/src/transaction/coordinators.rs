@@ -16,7 +16,7 @@ use tidelog_types::{
 use super::jobs::Call;
 use super::kind::TransactionKind;
 use super::route::leaderless;
-use crate::coordinator::{Reach, Router, leader, part_of_page};
+use crate::coordinator::{ConnectionNumbers, Reach, Router, leader, part_of_page};
 
 /// Time that the coordinators get for one page of a query.
 const LISTING_TIMEOUT: Duration = Duration::from_secs(3);
@@ -44,6 +44,10 @@ impl TransactionCoordinators {
     /// Fails while this broker's metadata may be old, and so may lack coordinators.
     pub fn check_current(&self) -> Result<(), Refusal> {
         self.router.local.kind().markers.replicas.check_current()
+    }
+
+    pub fn connections(&self) -> &ConnectionNumbers {
+        &self.router.local.kind().connections
     }
 
     /// Makes a request at this broker's coordinator. It is repeated while the coordinator loads, or

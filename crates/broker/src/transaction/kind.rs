@@ -14,13 +14,14 @@ use super::codec;
 use super::jobs::Jobs;
 use super::markers::Markers;
 use super::metrics::TransactionMetrics;
-use crate::coordinator::Kind;
+use crate::coordinator::{ConnectionNumbers, Kind};
 
 /// Transaction coordinators on `__transaction_state`.
 pub(super) struct TransactionKind {
     pub(super) settings: Settings,
     pub(super) markers: Markers,
     pub(super) metrics: TransactionMetrics,
+    pub(super) connections: Arc<ConnectionNumbers>,
 }
 
 impl Kind for TransactionKind {
@@ -39,7 +40,7 @@ impl Kind for TransactionKind {
     }
 
     fn machine(&self, _: (PartitionIndex, LeaderEpoch), view: Arc<View>) -> Coordinator {
-        Coordinator::new(self.settings, view)
+        Coordinator::new(self.settings, view).with_first_connection(self.connections.take())
     }
 
     fn replies(&self, results: mpsc::Sender<Command>) -> Jobs {

@@ -37,6 +37,7 @@ impl Transactions for TransactionPeerService {
             partitions: Vec::from_iter(partition_sets::decode(request.partitions).map_err(malformed)?),
             adds: request.adds,
             actor: actors::decode(request.actor).map_err(malformed)?,
+            origin: None,
         };
         let mut joined = pb::TransactionJoined::default();
         let partition = transaction_partition(&id);

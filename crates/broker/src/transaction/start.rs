@@ -34,6 +34,7 @@ pub fn start(
             under_way: Arc::default(),
         },
         metrics: TransactionMetrics::register(metrics),
+        connections: Arc::clone(&list.connections),
     };
     let router = Router {
         metadata: host.metadata.clone(),

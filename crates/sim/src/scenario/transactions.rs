@@ -288,6 +288,7 @@ impl Cluster {
             partitions: vec![partition],
             adds: true,
             actor: None,
+            origin: None,
         };
         self.decide(producer.owner, Request::Join(join)).map(drop)
     }

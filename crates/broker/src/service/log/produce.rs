@@ -217,6 +217,7 @@ impl LogService {
                 partitions: places.iter().map(|(_, partition, _)| *partition).collect(),
                 adds: transaction.adds,
                 actor: caller.actor(&self.image()),
+                origin: None,
             };
             let within = deadline.saturating_duration_since(Instant::now());
             let number = self.shared.transactions.join(&transaction.id, join, within).await;

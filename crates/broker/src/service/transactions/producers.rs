@@ -1,13 +1,18 @@
 //! The calls of producers: they begin an instance, add to a transaction, and end it.
+//!
+//! A call returns `None` if it may be [late](tidelog_transaction::late). It has then done nothing,
+//! and its connection must be closed.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tidelog_cluster::level;
 use tidelog_cluster::upkeep::transaction_topic;
 use tidelog_fair::{Limit, Pool};
 use tidelog_group::{InstanceId, OffsetPermit, OffsetToCommit};
 use tidelog_metadata::Metadata;
-use tidelog_transaction::{End, Init, Join, Reply, Request};
+use tidelog_transaction::{End, Init, Join, OffsetConnections, Origin, Reply, Request, RequestKind};
 use tidelog_types::advice::Explanation;
 use tidelog_types::printable::is_printable;
 use tidelog_types::{
@@ -39,14 +44,16 @@ pub struct TransactionService {
     pub(super) log: LogService,
     pub(super) reads: Pool,
     groups: GroupService,
+    offset_connections: Arc<Mutex<OffsetConnections>>,
 }
 
 /// A group's offsets for a transaction.
 #[derive(Debug)]
 pub struct TransactionOffsets {
     pub producer: ProducerIdentity,
-    /// False if the client must have added the group to its transaction before.
-    pub adds: bool,
+    /// The request's connection in the old dialect, where the client must have added the group to
+    /// its transaction before.
+    pub connection: Option<u64>,
     pub group: GroupId,
     pub member: AsMember,
     pub instance_id: Option<InstanceId>,
@@ -68,7 +75,13 @@ impl TransactionService {
             hanging,
             log,
             groups,
+            offset_connections: Arc::default(),
         }
+    }
+
+    /// Returns the number of a new connection, which its requests then name.
+    pub fn number_connection(&self) -> u64 {
+        self.coordinators.connections().take()
     }
 
     /// Returns an id's coordinator and its leader epoch. The cluster's first id waits until the
@@ -154,8 +167,7 @@ impl TransactionService {
         }
     }
 
-    /// Commits or aborts, and returns the next transaction's producer. Returns `None` if the
-    /// request may be meant for an earlier transaction. Its connection must then be closed.
+    /// Commits or aborts, and returns the next transaction's producer.
     pub async fn end(
         &self,
         caller: &Caller,
@@ -181,7 +193,8 @@ impl TransactionService {
         caller: &Caller,
         (id, producer): (&TransactionalId, ProducerIdentity),
         partitions: &[(TopicRef, PartitionIndex)],
-    ) -> Result<Vec<Result<(), Refusal>>, Refusal> {
+        connection: u64,
+    ) -> Result<Option<Vec<Result<(), Refusal>>>, Refusal> {
         self.admit(caller, id)?;
         let image = self.metadata.image();
         let resolve = |(topic, partition): &(TopicRef, PartitionIndex)| {
@@ -197,14 +210,19 @@ impl TransactionService {
         };
         let resolved: Vec<Result<_, Refusal>> = partitions.iter().map(resolve).collect();
         let joined = if resolved.iter().all(Result::is_ok) {
-            Ok(self
-                .add(caller, id, producer, resolved.iter().flatten().copied().collect())
-                .await?)
+            let (kind, all) = (RequestKind::AddPartitions, resolved.iter().flatten().copied());
+            let added = self.add(caller, (id, producer), all.collect(), Origin { kind, connection });
+            let Some(()) = added.await? else {
+                return Ok(None);
+            };
+            Ok(())
         } else {
             let text = "another partition of the request was refused";
             Err(Refusal::new(ErrorCode::OperationNotAttempted, text))
         };
-        Ok(resolved.into_iter().map(|one| one.and(joined.clone())).collect())
+        Ok(Some(
+            resolved.into_iter().map(|one| one.and(joined.clone())).collect(),
+        ))
     }
 
     /// Adds a group's coordinator to the producer's transaction.
@@ -213,27 +231,31 @@ impl TransactionService {
         caller: &Caller,
         (id, producer): (&TransactionalId, ProducerIdentity),
         group: &GroupId,
-    ) -> Result<(), Refusal> {
+        connection: u64,
+    ) -> Result<Option<()>, Refusal> {
         self.admit(caller, id)?;
         caller.authorize_group(Operation::Read, group)?;
-        self.add(caller, id, producer, vec![self.partition_of(group)?])
+        let (kind, partitions) = (RequestKind::AddOffsets, vec![self.partition_of(group)?]);
+        self.add(caller, (id, producer), partitions, Origin { kind, connection })
             .await
     }
 
     async fn add(
         &self,
         caller: &Caller,
-        id: &TransactionalId,
-        producer: ProducerIdentity,
+        (id, producer): (&TransactionalId, ProducerIdentity),
         partitions: Vec<TopicIdPartition>,
-    ) -> Result<(), Refusal> {
+        origin: Origin,
+    ) -> Result<Option<()>, Refusal> {
         let join = Request::Join(Join {
             producer,
             partitions,
             adds: true,
             actor: caller.actor(&self.metadata.image()),
+            origin: Some(origin),
         });
-        self.coordinators.decide_here(id, join, MAX_WAIT).await.map(drop)
+        let reply = self.coordinators.decide_here(id, join, MAX_WAIT).await?;
+        Ok((reply != Reply::Late).then_some(()))
     }
 
     /// Queues a transaction's offsets at their group's coordinator, which must be this broker. Wait
@@ -244,23 +266,24 @@ impl TransactionService {
         id: &TransactionalId,
         offsets: TransactionOffsets,
         within: Duration,
-    ) -> Result<Vec<PendingCommit>, Refusal> {
+    ) -> Result<Option<Vec<PendingCommit>>, Refusal> {
         self.admit(caller, id)?;
         let TransactionOffsets {
             producer,
-            adds,
+            connection,
             group,
             ..
         } = offsets;
         let run = self.groups.run(caller, &group).await?;
-        let partitions = vec![self.partition_of(&group)?];
+        let partition = self.partition_of(&group)?;
         let joined = self.coordinators.join(
             id,
             Join {
                 producer,
-                partitions,
-                adds,
+                partitions: vec![partition],
+                adds: connection.is_none(),
                 actor: caller.actor(&self.metadata.image()),
+                origin: None,
             },
             within.min(MAX_WAIT),
         );
@@ -269,6 +292,9 @@ impl TransactionService {
             code if code.is_retriable() => error.with_code(ErrorCode::CoordinatorLoadInProgress),
             _ => error,
         })?;
+        if connection.is_some_and(|connection| self.is_late(producer, connection, partition)) {
+            return Ok(None);
+        }
         let permit = OffsetPermit {
             producer: producer.id,
             number,
@@ -283,7 +309,13 @@ impl TransactionService {
                     .await?,
             );
         }
-        Ok(pending)
+        Ok(Some(pending))
+    }
+
+    /// Notes the connection of offsets that have a permit, and returns true if they are late.
+    fn is_late(&self, producer: ProducerIdentity, connection: u64, coordinator: TopicIdPartition) -> bool {
+        let first = self.coordinators.connections().first_at(coordinator);
+        !self.offset_connections.lock().admit(producer, connection, first)
     }
 
     fn admit(&self, caller: &Caller, id: &TransactionalId) -> Result<(), Refusal> {

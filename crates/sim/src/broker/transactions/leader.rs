@@ -68,6 +68,7 @@ impl Process {
                             partitions: vec![partition],
                             adds,
                             actor: None,
+                            origin: None,
                         };
                         let asker = Asker::Leader(epoch);
                         return self.ask_for_permit(owner, join, HeldCall { caller, call, asker }, context);
@@ -94,6 +95,7 @@ impl Process {
                         partitions,
                         adds,
                         actor: None,
+                        origin: None,
                     };
                     return self.ask_for_permit(owner, join, HeldCall { caller, call, asker }, context);
                 };

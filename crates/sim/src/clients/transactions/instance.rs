@@ -194,6 +194,7 @@ impl Instance {
                 partitions: vec![partition],
                 adds: true,
                 actor: None,
+                origin: None,
             })),
             Step::End(outcome) => decide(Request::End(End {
                 producer: producer(),
