@@ -159,6 +159,28 @@ await (await tabTo(page.locator('select').last())).press('ArrowDown');
 await press(page, 'button', 'Preview');
 await press(page, 'button', /^Reset 2 partitions/);
 await sees(page, 'The lag is 3 records');
+
+// A reset that skips records needs a tick, and leaves those that came after its preview.
+await (await tabTo(page.locator('select').first())).press('ArrowDown');
+await press(page, 'button', 'Preview');
+await sees(page, 'Reset 2 partitions: 3 records are skipped');
+assert(await page.getByRole('button', { name: /^Reset 2 partitions/ }).isDisabled());
+produce('pair', [{ partition: 0 }, { partition: 1 }]);
+await page.getByLabel('Skip 3 unread records').check();
+await press(page, 'button', /^Reset 2 partitions/);
+await sees(page, 'The offsets of 2 partitions were reset.');
+await sees(page, 'The lag is 2 records');
+
+// Adding partitions names the group that lags, and then offers to force it.
+await page.goto(`http://${site.http[0]}/ui/#/topics/pair/partitions`);
+await press(page, 'button', 'Add partitions');
+await type(page, 'Partitions in all', '3');
+await press(page, 'button', 'Add the partitions');
+await sees(page, 'half (2 records)');
+await page.getByLabel('Force it').check();
+await press(page, 'button', 'Add the partitions');
+await sees(page, 'Partition 2');
+await page.goto(`http://${site.http[0]}/ui/#/groups/half`);
 await press(page, 'button', 'Delete group');
 await press(page, 'button', 'Delete the group');
 await sees(page, 'half was deleted.');

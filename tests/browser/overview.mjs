@@ -89,7 +89,7 @@ await type(page, /^Records$/, '4\n');
 await sees(page, 'Reset 6 partitions: 24 records are read again');
 const rows = await page.getByRole('table', { name: 'Preview' }).locator('tbody tr').allInnerTexts();
 const planned = JSON.parse(tidelog('group reset-offsets shipping --shift-by -4 -o json')).partitions;
-assert.deepEqual(rows, planned.map((one) => [`orders ${one.partition}`, one.before, one.committed, one.lag.toLocaleString('en')].join('\t')));
+assert.deepEqual(rows, planned.map((one) => [`orders ${one.partition}`, one.before, one.committed, one.lag.toLocaleString('en'), one.skipped].join('\t')));
 await audit(page, 'group');
 await press(page, 'button', /^Reset 6 partitions/);
 await sees(page, 'The offsets of 6 partitions were reset.');

@@ -29,7 +29,7 @@ main_job() {
     await $! tidelog cluster health
     tidelog topic create orders --partitions 1
     printf 'placed\npaid\n' | tidelog produce orders
-    equal "$(tidelog consume orders --group inventory --from beginning -n 1)" placed
+    equal "$(tidelog consume orders --group inventory -n 1)" placed
     tidelog queue create jobs
     tidelog queue send jobs 1.png
     [[ $(console_page) == *"<title>Tidelog"* ]] || fail "the console's page is not served"

@@ -7,7 +7,7 @@
 
 use std::process::ExitCode;
 
-use tidelog_client::{Client, OffsetReset, Record, Result};
+use tidelog_client::{Client, Record, Result};
 
 #[tokio::main]
 async fn main() -> ExitCode {
@@ -23,7 +23,7 @@ async fn main() -> ExitCode {
 
 async fn bill(client: &Client) -> Result<()> {
     let group = client.group("billing").topics(["orders"]);
-    let mut orders = group.auto_offset_reset(OffsetReset::Earliest).build().await?;
+    let mut orders = group.build().await?;
     let mut billing = client.transactions("billing-1").consumer(&orders).build().await?;
     loop {
         let order = orders.recv().await?;

@@ -12,7 +12,7 @@
 
 use std::time::Duration;
 
-use tidelog_client::{Client, ConsumedRecord, NewTopic, OffsetReset, Producer, Record, Result};
+use tidelog_client::{Client, ConsumedRecord, NewTopic, Producer, Record, Result};
 
 const TOPIC: &str = "payments";
 const DEAD_LETTERS: &str = "payments.dead-letters";
@@ -55,12 +55,7 @@ async fn run(client: &Client) -> Result<()> {
     for amount in payments {
         producer.send(Record::to(TOPIC).value(amount)).await?;
     }
-    let mut consumer = client
-        .group("payments")
-        .topics([TOPIC])
-        .auto_offset_reset(OffsetReset::Earliest)
-        .build()
-        .await?;
+    let mut consumer = client.group("payments").topics([TOPIC]).build().await?;
     for _ in payments {
         let record = consumer.recv().await?;
         if let Err((tries, reason)) = with_retries(&record).await {

@@ -10,7 +10,7 @@
 
 use std::time::Duration;
 
-use tidelog_client::{Client, Consumer, OffsetReset, Producer, Record, Result};
+use tidelog_client::{Client, Consumer, Producer, Record, Result};
 use tokio_util::sync::CancellationToken;
 
 /// Time allowed for shutdown. Supervisors wait longer than this between SIGTERM and SIGKILL.
@@ -29,12 +29,7 @@ async fn main() -> Result<()> {
         () = stop.cancelled() => return Ok(()),
     };
     let producer = client.producer().build().await?;
-    let mut consumer = client
-        .group("invoices")
-        .topics([from])
-        .auto_offset_reset(OffsetReset::Earliest)
-        .build()
-        .await?;
+    let mut consumer = client.group("invoices").topics([from]).build().await?;
 
     let outcome = work(&mut consumer, &producer, &to, &stop).await;
     // Close the producer first. The output records must be stored before the offsets of their input

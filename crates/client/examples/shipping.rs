@@ -1,7 +1,7 @@
 //! The README's program. It sends an order to the compose cluster, and then reads orders as a
 //! member of a group. Each further instance takes a share of the partitions.
 
-use tidelog_client::{Client, OffsetReset, Record, Result};
+use tidelog_client::{Client, Record, Result};
 
 #[tokio::main]
 async fn main() -> Result<()> {
@@ -11,8 +11,8 @@ async fn main() -> Result<()> {
     let order = Record::to("orders").key("ada").value("order paid");
     producer.send(order).await?;
 
-    let group = client.group("shipping").auto_offset_reset(OffsetReset::Earliest);
-    let mut member = group.topics(["orders"]).enable_auto_commit(true).build().await?;
+    let group = client.group("shipping").topics(["orders"]);
+    let mut member = group.enable_auto_commit(true).build().await?;
     loop {
         let record = member.recv().await?;
         println!("partition {}: {:?}", record.partition, record.value);

@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use tidelog_client::{Client, ErrorCode, NewTopic, OffsetReset, Record, Result};
+use tidelog_client::{Client, ErrorCode, NewTopic, Record, Result};
 
 #[tokio::main]
 async fn main() -> Result<()> {
@@ -40,7 +40,6 @@ async fn main() -> Result<()> {
     let mut worker = client
         .group("invoices")
         .topics(["payments"])
-        .auto_offset_reset(OffsetReset::Earliest)
         .enable_auto_commit(true)
         .build()
         .await?;

@@ -2,7 +2,7 @@
 //!
 //! ```no_run
 //! use std::time::Duration;
-//! use tidelog_client::{Client, NewTopic, OffsetReset, Record};
+//! use tidelog_client::{Client, NewTopic, Record};
 //!
 //! #[tokio::main]
 //! async fn main() -> tidelog_client::Result<()> {
@@ -15,7 +15,7 @@
 //!     producer.close(Duration::from_secs(10)).await?;
 //!
 //!     let group = client.group("inventory").topics(["orders"]);
-//!     let mut consumer = group.auto_offset_reset(OffsetReset::Earliest).build().await?;
+//!     let mut consumer = group.build().await?;
 //!     let record = consumer.recv().await?;
 //!     println!("{:?}: {:?}", record.key, record.value);
 //!     // Only what is marked is committed.

@@ -29,7 +29,7 @@ const summary = (data) => {
 };
 
 const resetting = (page, name) => {
-  let target = 'time', topic = '', preview = null, problem = '';
+  let target = 'time', topic = '', preview = null, previews = 0, maySkip = false, problem = '';
   const anHourAgo = localInput(Date.now() - 36e5);
   const request = async (body) => {
     try {
@@ -43,24 +43,31 @@ const resetting = (page, name) => {
   const show = async ({ amount }) => {
     const value = target === 'time' ? '@' + new Date(amount.value).toISOString() : Number(amount?.value);
     const body = { topic: topic || undefined, ...(target === 'back' ? { shift_by: -value } : { to: amount ? value : target }) };
-    const planned = await request({ ...body, preview: true });
-    preview = planned && { ...planned, body };
+    preview = await request({ ...body, preview: true });
+    // A checkbox keeps its tick while its id stays.
+    previews += 1;
+    maySkip = false;
     page.redraw();
   };
   const reset = async () => {
-    const done = await request(preview.body);
+    if (!preview) return;
+    const done = await request({ plan: preview.plan, allow_skip: preview.skipped });
     preview = null;
     if (done) topic = '';
     if (done) page.say(`The offsets of ${counted(done.partitions.length, 'partition')} were reset.`);
     page.refresh();
   };
+  const allow = ({ target: box }) => {
+    maySkip = box.checked;
+    page.redraw();
+  };
   const forget = () => {
     preview = null;
     page.redraw();
   };
-  const moved = (one) => (one.before ?? one.committed) - one.committed;
   const outcome = () => {
-    const [again, skipped] = [1, -1].map((sign) => preview.partitions.reduce((sum, one) => sum + Math.max(0, sign * moved(one)), 0));
+    const { skipped, partitions } = preview;
+    const again = partitions.reduce((sum, one) => sum + (one.before > one.end ? 0 : Math.max(0, one.before - one.committed)), 0);
     const verb = (number) => `${counted(number, 'record')} ${number === 1 ? 'is' : 'are'}`;
     return [(again || !skipped) && `${verb(again)} read again`, skipped && `${verb(skipped)} skipped`].filter(Boolean).join(', ');
   };
@@ -83,10 +90,11 @@ const resetting = (page, name) => {
       h('button', {}, 'Preview')),
     h('p', { class: 'bad', role: 'alert' }, problem),
     preview && [
-      longTable(page, 'Preview', [['Partition'], ['Committed offset', 'n'], ['New offset', 'n'], ['Lag afterwards', 'n']], preview.partitions,
-        (one) => [h('span', { class: 'place' }, `${one.topic} ${one.partition}`), count(one.before), count(one.committed), count(one.lag)], { tabindex: 0, role: 'region', 'aria-label': 'New offsets' }),
+      longTable(page, 'Preview', [['Partition'], ['Committed offset', 'n'], ['New offset', 'n'], ['Lag afterwards', 'n'], ['Skipped', 'n']], preview.partitions,
+        (one) => [h('span', { class: 'place' }, `${one.topic} ${one.partition}`), count(one.before), count(one.committed), count(one.lag), count(one.skipped)], { tabindex: 0, role: 'region', 'aria-label': 'New offsets' }),
       page.may('read', 'group') && h('div', { class: 'bar' },
-        button(`Reset ${counted(preview.partitions.length, 'partition')}: ${outcome()}`, reset, { class: 'main danger', disabled: members.length > 0, css: { height: 'auto' } }),
+        preview.skipped > 0 && h('label', {}, h('input', { type: 'checkbox', id: `skip-${previews}`, onchange: allow }), `Skip ${counted(preview.skipped, 'unread record')}`),
+        button(`Reset ${counted(preview.partitions.length, 'partition')}: ${outcome()}`, reset, { class: 'main danger', disabled: members.length > 0 || (preview.skipped > 0 && !maySkip), css: { height: 'auto' } }),
         members.length > 0 && quiet(`Stop ${members.length > 1 ? `all ${members.length} members` : `the member ${who(members[0])}`} first.`)),
     ],
   ];

@@ -12,10 +12,20 @@ import { counted } from './text.js';
 
 /** @type {(page: Page, topic: Topic) => void} */
 const ask = (page, { name, partitions }) => {
+  const extra = h('div', {});
+  /** @type {(failure: {lagging_groups?: unknown}) => never} */
+  const offerForce = (failure) => {
+    if (failure.lagging_groups) {
+      const tick = h('input', { type: 'checkbox', name: 'force' });
+      extra.replaceChildren(h('label', { class: 'tick' }, tick, 'Force it, although keys lose their order'));
+    }
+    throw failure;
+  };
   /** @type {(fields: Fields) => Promise<void>} */
-  const add = async ({ total }) => {
+  const add = async ({ total, force }) => {
     const number = Number(total.value);
-    await call('PATCH', ['topics', name], { body: { partitions: number } });
+    const body = { partitions: number, force: force?.checked };
+    await call('PATCH', ['topics', name], { body }).catch(offerForce);
     page.say(`${name} now has ${counted(number, 'partition')}. Producers use them within a minute.`);
     page.refresh();
   };
@@ -34,6 +44,7 @@ const ask = (page, { name, partitions }) => {
       { class: 'warn' },
       'A key may then go to another partition, so its new records can be read before its old ones.',
     ),
+    extra,
   );
 };
 

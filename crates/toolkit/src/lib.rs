@@ -7,6 +7,7 @@
 //! - [`schemas`]: keys and values as JSON, by the registry's schemas
 //! - [`filter`]: selects records by regular expressions
 //! - [`lag`], [`reset`]: a group's progress, and the offsets to which it is reset
+//! - [`reordering`]: the groups whose order added partitions would break
 //! - [`queue`]: a queue's options, and its JSON forms
 //! - [`exchanges`]: exchanges and bindings as JSON, and their arguments
 //! - [`definitions`]: vhosts and their contents in RabbitMQ's format
@@ -29,6 +30,7 @@ pub mod queue;
 pub mod quotas;
 pub mod record_input;
 pub mod record_output;
+pub mod reordering;
 pub mod reset;
 pub mod schemas;
 pub mod settings;

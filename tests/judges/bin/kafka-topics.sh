@@ -18,6 +18,6 @@ done
 # shellcheck disable=SC2086 # Configs have no blanks: they are to be several words.
 case $what in
 create) "$TIDELOG_BIN" topic create "$topic" --partitions "$partitions" --replication-factor "$replicas" $configs ;;
-alter) "$TIDELOG_BIN" topic add-partitions "$topic" --to "$partitions" ;;
+alter) "$TIDELOG_BIN" topic add-partitions "$topic" --to "$partitions" --force ;;
 delete) "$TIDELOG_BIN" topic delete "$topic" --yes ;;
 esac

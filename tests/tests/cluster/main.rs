@@ -24,6 +24,7 @@ mod one_way;
 mod parked;
 mod produce_consume;
 mod queues;
+mod reordering;
 mod replacement;
 mod revoked;
 mod schemas;

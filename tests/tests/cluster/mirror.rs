@@ -197,7 +197,7 @@ async fn restart_follows_the_sources_policy_and_keeps_a_moved_groups_rewind() ->
     let (old, new) = (&pair.old, &pair.new);
     let reset = |at: &Program, group: &str, to: u64| {
         at.ok(&words(&format!(
-            "group reset-offsets {group} --topic orders --to-offset {to} --execute"
+            "group reset-offsets {group} --topic orders --to-offset {to} --execute --allow-skip all"
         )))
     };
     reset(old, "moved", 3)?;
@@ -228,7 +228,7 @@ async fn warnings_never_advise_deleting_what_may_be_the_last_copy() -> Result<()
     pair.old.ok(&words("topic create taken --partitions 1"))?;
     pair.new.ok(&words("topic create taken --partitions 1"))?;
     pair.old.ok(&words(
-        "group reset-offsets billing --topic orders --to-offset 1 --execute",
+        "group reset-offsets billing --topic orders --to-offset 1 --execute --allow-skip all",
     ))?;
     let mut mirror = pair.mirror(&["--groups", "billing,shipping"])?;
     for text in ["leave the topic out", "no group of the source matches"] {
@@ -251,7 +251,7 @@ async fn promotion_names_groups_that_would_miss_records() -> Result<()> {
     let (old, new) = (&pair.old, &pair.new);
     for group in ["lagging", "rehearsed"] {
         old.ok(&words(&format!(
-            "group reset-offsets {group} --topic orders --to-offset 1 --execute"
+            "group reset-offsets {group} --topic orders --to-offset 1 --execute --allow-skip all"
         )))?;
     }
     let _mirror = pair.mirror(&["--config", "retention.ms=1000"])?;

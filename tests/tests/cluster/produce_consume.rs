@@ -227,7 +227,7 @@ async fn reading_starts_and_ends_as_requested() -> Result<()> {
     until_a_moment_to_come(&program)?;
     filters(&program)?;
     topics_by_expression(&program)?;
-    a_group_that_committed_needs_no_from(&program)?;
+    a_group_needs_no_from(&program)?;
     Ok(())
 }
 
@@ -373,21 +373,13 @@ fn topics_by_expression(program: &Program) -> Result<()> {
     Ok(())
 }
 
-fn a_group_that_committed_needs_no_from(program: &Program) -> Result<()> {
+fn a_group_needs_no_from(program: &Program) -> Result<()> {
     topic(program, "held", "2")?;
     produced(program, &["held", "-p", "0"], "a\nb\n")?;
-    let group = ["consume", "held", "-g", "reader"];
-    let without_from = program.run(&[&group[..], &["-n", "1"]].concat())?;
-    refused(&without_from, 2, &["reader", "held-0", "--from beginning"])?;
-    assert_eq!(
-        program.ok(&[&group[..], &["--from", "beginning", "-n", "1"]].concat())?,
-        "a\n"
-    );
-    // Partition 1 has no commit, but also no records that could be missed.
-    assert_eq!(program.ok(&[&group[..], &["-n", "1"]].concat())?, "b\n");
+    let next = || program.ok(&["consume", "held", "-g", "reader", "-n", "1"]);
+    assert_eq!([next()?, next()?], ["a\n", "b\n"]);
     produced(program, &["held", "-p", "1"], "c\n")?;
-    let open = program.run(&[&group[..], &["-n", "1"]].concat())?;
-    refused(&open, 2, &["held-1"])?;
+    assert_eq!(next()?, "c\n");
     Ok(())
 }
 

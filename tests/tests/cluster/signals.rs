@@ -159,11 +159,11 @@ async fn blocked_consume_leaves_group_without_committing_unwritten() -> Result<(
     for (words, fragment) in [
         (
             &["consume", "t", "--from", "beginning"][..],
-            "may not have been written",
+            "3 fetched records may not have been written",
         ),
         (
             &["consume", "t", "-g", "g", "--from", "beginning"],
-            "not committed",
+            "1 fetched record may not have been written to standard output; their offsets were not",
         ),
     ] {
         let (mut unread, full) = full_pipe()?;
@@ -186,9 +186,7 @@ async fn blocked_consume_leaves_group_without_committing_unwritten() -> Result<(
             Ok(())
         })
         .await?;
-        running
-            .is_interrupted(Signal::TERM, &["3 fetched records", fragment])
-            .await?;
+        running.is_interrupted(Signal::TERM, &[fragment]).await?;
         let mut written = Vec::new();
         unread.read_to_end(&mut written)?;
     }

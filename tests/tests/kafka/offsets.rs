@@ -104,7 +104,15 @@ async fn group_reset_to_beginning_reads_everything() -> Result<()> {
     ensure!(lag.contains("\"lag\": 5") || lag.contains("\"lag\":5"), "{lag}");
     // Members of Tidelog's protocol start there too. Without a committed offset they would start at
     // the end.
-    let read = program.ok(&["consume", "t", "--group", "readers", "--until-end"])?;
+    let read = program.ok(&[
+        "consume",
+        "t",
+        "--group",
+        "readers",
+        "--from",
+        "latest",
+        "--until-end",
+    ])?;
     ensure!(read.lines().count() == 5, "{read}");
     Ok(())
 }
@@ -175,7 +183,7 @@ async fn kafka_w16_missing_commit_is_no_error() -> Result<()> {
     client.call(8, &commit("new", 5)).await?;
     // A partition that is newer than the group is read from its start, regardless of the client's
     // reset policy.
-    program.ok(&["topic", "add-partitions", "t", "--to", "2"])?;
+    program.ok(&["topic", "add-partitions", "t", "--to", "2", "--force"])?;
     let found = committed(&mut client, 7, "new", &[1, 0]).await?;
     ensure!(found == [(0, 0), (5, 0)], "{found:?}");
     let produced = program.run_with_input(&["produce", "t", "--partition", "1"], "gone\n")?;

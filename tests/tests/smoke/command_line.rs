@@ -172,7 +172,13 @@ async fn manages_the_group(program: &Program, cluster: &Cluster) -> Result<()> {
     ]
     .concat())?;
     assert_eq!(lag(&[])?, FLIGHTS as u64);
-    let beyond = program.run(&[&reset[..], &["--to-offset", "99999999", "--execute"]].concat())?;
+    let beyond = program.run(
+        &[
+            &reset[..],
+            &["--to-offset", "99999999", "--execute", "--allow-skip", "all"],
+        ]
+        .concat(),
+    )?;
     ensure!(
         beyond.status.success() && stderr(&beyond).contains("offset 99999999 is out of range"),
         "{}",
@@ -196,7 +202,15 @@ async fn manages_the_group(program: &Program, cluster: &Cluster) -> Result<()> {
             stderr(&refused)
         );
     }
-    let some = ["group", "reset-offsets", "some", "--to-latest", "--execute"];
+    let some = [
+        "group",
+        "reset-offsets",
+        "some",
+        "--to-latest",
+        "--execute",
+        "--allow-skip",
+        "all",
+    ];
     program.ok(&[&some[..], &["--topic", "flights:0"]].concat())?;
     let partial = stderr(&program.run(&some)?);
     ensure!(
@@ -214,6 +228,7 @@ async fn manages_the_group(program: &Program, cluster: &Cluster) -> Result<()> {
         "flights",
         "--to-latest",
         "--execute",
+        "--allow-skip=all",
     ])?;
     let none = program.json_lines(&[
         "consume",

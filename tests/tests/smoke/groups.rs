@@ -2,7 +2,7 @@
 
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
-use tidelog_client::{Client, OffsetReset, TopicPartition};
+use tidelog_client::{Client, TopicPartition};
 use tidelog_tests::cluster::{Cluster, READY, http_get};
 use tidelog_tests::program::{Program, stderr};
 use tidelog_tests::wait;
@@ -78,10 +78,7 @@ async fn offset_beyond_the_end_is_shown_and_replaced() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn member_that_never_commits_has_a_lag() -> Result<()> {
     let (cluster, _, client) = start().await?;
-    let member = client
-        .group("g")
-        .topics(["t"])
-        .auto_offset_reset(OffsetReset::Earliest);
+    let member = client.group("g").topics(["t"]);
     let mut consumer = member.build().await?;
     let first = consumer.recv().await?;
     shown_everywhere(&cluster, 3).await?;

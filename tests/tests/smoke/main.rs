@@ -31,5 +31,6 @@ mod schemas;
 mod shape;
 mod shipped;
 mod sign_on;
+mod skipping;
 mod sns;
 mod transactions;

@@ -17,7 +17,7 @@ async fn mirror_keeps_offsets_until_its_promotion() -> Result<()> {
     stamps_its_own_time(old, "lost")?;
     old.ok(&words("topic trim orders --to 1 --yes"))?;
     old.ok(&words(
-        "group reset-offsets billing --topic orders --to-offset 3 --execute",
+        "group reset-offsets billing --topic orders --to-offset 3 --execute --allow-skip all",
     ))?;
     let check = ["mirror", "check", "--from", &kafka::addresses(&pair.source)?];
     new.ok(&words("queue create billing"))?;

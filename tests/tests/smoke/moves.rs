@@ -25,6 +25,7 @@ async fn offsets_and_queues_follow_their_topics_to_one_broker() -> Result<()> {
         "--to-offset",
         "7",
         "--execute",
+        "--allow-skip=all",
     ])?;
 
     let address = cluster.brokers()[0].client_address();

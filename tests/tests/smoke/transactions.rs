@@ -2,7 +2,7 @@
 
 use anyhow::{Result, ensure};
 use futures::FutureExt as _;
-use tidelog_client::{NewQueue, OffsetReset};
+use tidelog_client::NewQueue;
 use tidelog_tests::steps::transactions::{TIMEOUT, becomes, instance, read, read_with, record, start, text};
 use tidelog_tests::wait;
 use tokio::time::timeout;
@@ -69,7 +69,7 @@ async fn input_comes_again_if_its_transaction_is_cancelled_at_the_start() -> Res
     let inputs = vec![record("in", "first"), record("in", "second")];
     client.producer().build().await?.send_all_at(inputs, 0).await?;
     let group = client.group("copier").topics(["in"]);
-    let mut member = group.auto_offset_reset(OffsetReset::Earliest).build().await?;
+    let mut member = group.build().await?;
     let mut copier = client.transactions("copier").consumer(&member).build().await?;
     // The abort of a dropped transaction makes the next one wait.
     copier.begin().await?.send(record("out", "dropped")).await?;

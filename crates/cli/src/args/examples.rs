@@ -88,7 +88,7 @@ const EXAMPLES: &[(&str, &str)] = &[
     (
         "consume",
         "  tidelog consume orders --from beginning --until-end -o json
-  tidelog consume orders --group inventory --from beginning
+  tidelog consume orders --group inventory
   tidelog consume orders --partition 0 --from -1h --format '%o %k %v\\n'",
     ),
     (
@@ -109,7 +109,8 @@ const EXAMPLES: &[(&str, &str)] = &[
     (
         "group reset-offsets",
         "  tidelog group reset-offsets inventory --to-datetime @2026-11-30T14:00Z
-  tidelog group reset-offsets inventory --topic orders:0,1 --shift-by -100 --execute",
+  tidelog group reset-offsets inventory --topic orders:0,1 --shift-by -100 --execute
+  tidelog group reset-offsets inventory --to-latest --execute --allow-skip 1000",
     ),
     (
         "group delete",

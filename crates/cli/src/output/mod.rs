@@ -3,6 +3,7 @@
 mod columns;
 mod flag;
 mod format;
+mod pipe;
 mod stdout;
 mod terminal;
 
@@ -16,6 +17,7 @@ use tidelog_types::Printable;
 pub(crate) use columns::Columns;
 pub(crate) use flag::{OutputFlag, OutputFormat};
 pub(crate) use format::{Format, HELP as FORMAT_HELP};
+pub(crate) use pipe::Pipe;
 pub(crate) use stdout::Stdout;
 pub(crate) use tidelog_toolkit::record_output::{ShownHeader, ShownRecord};
 

@@ -14,9 +14,11 @@ pub(crate) struct Stdout {
     jobs: mpsc::Sender<Job>,
 }
 
-#[derive(Debug)]
+type Write = Box<dyn FnOnce(&[u8]) -> io::Result<()> + Send>;
+
 struct Job {
     bytes: Vec<u8>,
+    write: Write,
     done: oneshot::Sender<io::Result<Vec<u8>>>,
 }
 
@@ -25,8 +27,13 @@ impl Stdout {
     pub(crate) fn start() -> Self {
         let (jobs, mut receiver) = mpsc::channel::<Job>(1);
         std::thread::spawn(move || {
-            while let Some(Job { mut bytes, done }) = receiver.blocking_recv() {
-                let outcome = terminal::write(&bytes);
+            while let Some(Job {
+                mut bytes,
+                write,
+                done,
+            }) = receiver.blocking_recv()
+            {
+                let outcome = write(&bytes);
                 bytes.clear();
                 // This fails only if the caller has stopped waiting.
                 let _ = done.send(outcome.map(|()| bytes));
@@ -37,9 +44,19 @@ impl Stdout {
 
     /// Writes and flushes the bytes. Returns the emptied buffer for reuse.
     pub(crate) async fn write(&self, bytes: Vec<u8>) -> Result<Vec<u8>> {
+        self.write_with(bytes, terminal::write).await
+    }
+
+    /// Like [`Self::write`], but the thread passes the bytes to `write`.
+    pub(crate) async fn write_with(
+        &self,
+        bytes: Vec<u8>,
+        write: impl FnOnce(&[u8]) -> io::Result<()> + Send + 'static,
+    ) -> Result<Vec<u8>> {
+        let write = Box::new(write);
         let (done, outcome) = oneshot::channel();
         let gone = |_| io::Error::other("an internal error stopped the output; run the command again");
-        let handed_over = self.jobs.send(Job { bytes, done }).await;
+        let handed_over = self.jobs.send(Job { bytes, write, done }).await;
         printed(
             handed_over
                 .map_err(|_| io::Error::other("an internal error stopped the output; run the command again")),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use prost::Message;
-use tidelog_client::{Client, ConsumedRecord, Consumer, OffsetReset};
+use tidelog_client::{Client, ConsumedRecord, Consumer};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
@@ -70,7 +70,6 @@ impl Service {
             .group(group(&self.topic, self.database.name()))
             .topics([&self.topic])
             // A new service begins with the first order.
-            .auto_offset_reset(OffsetReset::Earliest)
             // Auto-commit covers only records that were passed to `mark`, never records that were
             // only read.
             .auto_commit_interval(COMMIT_EVERY);

@@ -1,6 +1,6 @@
 //! Admin calls for consumer groups.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use tidelog_types::{ErrorCode, TopicId, TopicName, TopicPartition};
@@ -102,6 +102,25 @@ impl Admin {
         let all = BTreeSet::new();
         let call = |channel, left| wire::offsets(channel, group, Committer::default(), &all, left);
         Ok(self.at_coordinator(group, call).await?.committed)
+    }
+
+    /// Returns a group's position in each partition that has one: the committed offset, or `None`
+    /// if the group reads that partition from its start whatever its members' reset policy is.
+    pub async fn group_positions(
+        &self,
+        group: &str,
+    ) -> Result<BTreeMap<TopicPartition, Option<CommittedOffset>>> {
+        let all = BTreeSet::new();
+        let call = |channel, left| wire::offsets(channel, group, Committer::default(), &all, left);
+        let offsets = self.at_coordinator(group, call).await?;
+        let starts = offsets
+            .from_log_start
+            .into_iter()
+            .map(|partition| (partition, None));
+        let commits = offsets.committed.into_iter();
+        Ok(starts
+            .chain(commits.map(|commit| (commit.partition.clone(), Some(commit))))
+            .collect())
     }
 
     /// Sets the offsets at which a group resumes reading. Allowed only while the group has no

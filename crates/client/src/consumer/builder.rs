@@ -18,7 +18,7 @@ use super::listener::{NoListener, RebalanceListener};
 use super::membership::{Directive, Membership, Reconciler, Session};
 use super::options::{FetchOptions, OffsetReset, StartAt, fetch_setters};
 use super::shared::Shared;
-use super::{Consumer, Member};
+use super::{Consumer, Member, added};
 use crate::client::Client;
 use crate::error::{Error, ErrorKind, Result};
 use crate::metadata::no_such_partition;
@@ -29,7 +29,7 @@ const BUILD_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Client {
     /// Returns a builder for a member of a consumer group. The members share the partitions of the
-    /// group's topics.
+    /// group's topics. A new group starts at their beginning.
     pub fn group(&self, group: impl Into<String>) -> GroupConsumerBuilder {
         GroupConsumerBuilder {
             client: self.clone(),
@@ -39,7 +39,10 @@ impl Client {
             max_poll_interval: Duration::from_mins(5),
             auto_commit: None,
             listener: Arc::new(NoListener),
-            fetch: FetchOptions::default(),
+            fetch: FetchOptions {
+                auto_offset_reset: OffsetReset::Earliest,
+                ..FetchOptions::default()
+            },
         }
     }
 
@@ -49,6 +52,7 @@ impl Client {
             client: self.clone(),
             topics: Vec::new(),
             partitions: Vec::new(),
+            follows_added: false,
             fetch: FetchOptions::default(),
         }
     }
@@ -59,12 +63,10 @@ impl Client {
 /// ```no_run
 /// # async fn example(client: tidelog_client::Client) -> tidelog_client::Result<()> {
 /// use std::time::Duration;
-/// use tidelog_client::OffsetReset;
 ///
 /// let consumer = client
 ///     .group("inventory")
 ///     .topics(["orders", "returns"])
-///     .auto_offset_reset(OffsetReset::Earliest)
 ///     .max_poll_interval(Duration::from_secs(60))
 ///     .build()
 ///     .await?;
@@ -304,6 +306,7 @@ pub struct AssignedConsumerBuilder {
     client: Client,
     topics: Vec<(String, StartAt)>,
     partitions: Vec<(String, u32, StartAt)>,
+    follows_added: bool,
     fetch: FetchOptions,
 }
 
@@ -333,6 +336,14 @@ impl AssignedConsumerBuilder {
             self.partitions
                 .push((partition.topic.into(), partition.partition.0, from.into()));
         }
+        self
+    }
+
+    /// Sets whether the partitions that follow the last assigned one of each topic are read too,
+    /// from their beginning; false by default. An added partition is found within a few seconds.
+    #[must_use]
+    pub fn follow_added_partitions(mut self, follow: bool) -> Self {
+        self.follows_added = follow;
         self
     }
 
@@ -378,6 +389,12 @@ impl AssignedConsumerBuilder {
             "fetcher",
             Fetcher::run(self.client.clone(), Arc::clone(&shared), None),
         );
+        if self.follows_added {
+            tasks.spawn(
+                "added partitions",
+                added::follow(self.client.clone(), Arc::clone(&shared)),
+            );
+        }
         Ok(Consumer {
             client: self.client,
             _tasks: tasks.set,

@@ -8,10 +8,12 @@
 //! | `plan` | choice of the partitions to fetch next (no I/O) |
 //! | `shared` | holds the state above under a lock, and wakes waiting tasks |
 //! | `fetcher`, `broker_stream`, `lookups` | the tasks that fetch |
+//! | `added` | the task that finds added partitions without a group |
 //! | `membership` | the tasks that keep a member in its group |
 //! | `committer`, `offset`, `listener` | commits and hooks |
 //! | `source` | offsets that transactions commit |
 
+mod added;
 mod broker_stream;
 mod buffer;
 mod builder;
@@ -90,10 +92,8 @@ const END_OFFSETS_TIMEOUT: Duration = Duration::from_secs(30);
 /// ```no_run
 /// # async fn example(client: tidelog_client::Client) -> tidelog_client::Result<()> {
 /// use std::time::Duration;
-/// use tidelog_client::OffsetReset;
 ///
-/// let group = client.group("inventory").topics(["orders"]).auto_offset_reset(OffsetReset::Earliest);
-/// let mut consumer = group.build().await?;
+/// let mut consumer = client.group("inventory").topics(["orders"]).build().await?;
 /// for _ in 0..100 {
 ///     let record = consumer.recv().await?;
 ///     println!("{}-{}@{}: {:?}", record.topic, record.partition, record.offset, record.value);

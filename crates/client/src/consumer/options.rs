@@ -11,10 +11,11 @@ use crate::offsets::OffsetAt;
 /// The position to use if no offset is committed, or if the current position is outside the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum OffsetReset {
-    /// The log start: reads all available records.
-    Earliest,
-    /// The high watermark: reads only new records. This is the default, as in Kafka.
+    /// The log start: reads all available records. This is the default for a group.
     #[default]
+    Earliest,
+    /// The high watermark: reads only new records. This is the default without a group, where it
+    /// applies only to a position beyond the end.
     Latest,
     /// No reset: [`Consumer::recv`](crate::Consumer::recv) returns OFFSET_OUT_OF_RANGE, and the
     /// application must seek.
@@ -82,7 +83,7 @@ impl Default for FetchOptions {
             max_wait: Duration::from_millis(500),
             max_bytes: MAX_FETCH_BYTES,
             max_partition_bytes: 1024 * 1024,
-            auto_offset_reset: OffsetReset::default(),
+            auto_offset_reset: OffsetReset::Latest,
             on_trimmed: None,
             isolation: Isolation::Committed,
         }
@@ -168,7 +169,7 @@ macro_rules! fetch_setters {
         }
 
         /// Sets where to start if no offset is committed, or if the position is beyond the end of
-        /// the log.
+        /// the log. The default is the log start in a group, and otherwise the end.
         #[must_use]
         pub fn auto_offset_reset(mut self, reset: OffsetReset) -> Self {
             self.fetch.auto_offset_reset = reset;

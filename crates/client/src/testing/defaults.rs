@@ -6,8 +6,7 @@ use tidelog_types::TopicPartition;
 use super::model::SharedModel;
 use super::{FakeCluster, FakeSession, TOPIC, within};
 use crate::consumer::{
-    AssignedConsumerBuilder, Committer, Consumer, GroupConsumerBuilder, HookFuture, OffsetReset,
-    RebalanceListener,
+    AssignedConsumerBuilder, Committer, Consumer, GroupConsumerBuilder, HookFuture, RebalanceListener,
 };
 use crate::offsets::OffsetAt;
 use crate::producer::{Producer, ProducerBuilder};
@@ -58,9 +57,7 @@ impl FakeCluster {
     /// Returns the default member's builder, for tests that handle the join themselves.
     pub(crate) async fn group(&self) -> GroupConsumerBuilder {
         let group = self.client().await.group("g").topics([TOPIC]);
-        group
-            .auto_offset_reset(OffsetReset::Earliest)
-            .rebalance_listener(self.notes())
+        group.rebalance_listener(self.notes())
     }
 
     pub(crate) fn notes(&self) -> Notes {

@@ -3,11 +3,14 @@
 use std::collections::BTreeMap;
 
 use axum::Json;
+use axum::http::StatusCode;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tidelog_client::{
-    ConfigChange, ConfigSource, HistoryQuery, NewTopic, PartitionDescription, TopicId, TopicKey,
+    ConfigChange, ConfigSource, ErrorCode, HistoryQuery, InvalidName, NewPartitions, NewTopic,
+    PartitionDescription, TopicId, TopicKey,
 };
+use tidelog_toolkit::reordering;
 use tidelog_toolkit::suggest::near;
 use tidelog_toolkit::tiers::{ShownTiers, TierSizes};
 use tidelog_toolkit::units::without_unit;
@@ -222,6 +225,9 @@ pub(super) struct Alteration {
     /// Null returns a config to its default.
     configs: Option<BTreeMap<String, Value>>,
     partitions: Option<u32>,
+    /// True to add partitions although keys lose their order.
+    #[serde(default)]
+    force: bool,
 }
 
 pub(super) async fn alter(
@@ -244,11 +250,7 @@ pub(super) async fn alter(
                 .change(async move |admin| admin.alter_topic_configs(&topic, change).await)
                 .await?;
         }
-        (None, Some(total)) => {
-            session
-                .change(async move |admin| admin.add_partitions(&topic, total).await)
-                .await?;
-        }
+        (None, Some(total)) => add_partitions(&session, topic, total, alteration.force).await?,
         _ => {
             return Err(ApiError::invalid(
                 "specify exactly one of `configs` and `partitions`",
@@ -256,6 +258,27 @@ pub(super) async fn alter(
         }
     }
     Ok(Json(json!({ "name": name })))
+}
+
+async fn add_partitions(session: &Session, topic: String, total: u32, force: bool) -> Result<(), ApiError> {
+    let new = NewPartitions::increase_to(total).force(force);
+    if !force {
+        let admin = session.admin();
+        admin.add_partitions(&topic, new.validate_only(true)).await?;
+        let name = topic
+            .parse()
+            .map_err(|error: InvalidName| ApiError::invalid(error.to_string()))?;
+        let _turn = session.limits.turns.take(&session.user, 1).await;
+        if let Some(reordering) = reordering::find(&admin, &name).await {
+            let text = format!("{reordering}; stop the producers until no group lags, or force the change");
+            let groups = &reordering.groups[..reordering.groups.len().min(MAX_ROWS)];
+            let refusal = ApiError::new(StatusCode::CONFLICT, ErrorCode::PolicyViolation, text);
+            return Err(refusal.with_detail("lagging_groups", json!(groups)));
+        }
+    }
+    session
+        .change(async move |admin| admin.add_partitions(&topic, new).await)
+        .await
 }
 
 pub(super) async fn delete(session: Session, PathParts(name): PathParts<String>, query: Query) -> Answer {

@@ -44,7 +44,11 @@ impl Member {
             .await?;
         let deliveries = Deliveries::default();
         let stop = CancellationToken::new();
-        let consumer = client.group(GROUP).topics([TOPIC]).build().await?;
+        let group = client.group(GROUP).topics([TOPIC]);
+        let consumer = group
+            .auto_offset_reset(tidelog_client::OffsetReset::Latest)
+            .build()
+            .await?;
         let task = tokio::spawn(read(consumer, Arc::clone(&deliveries), stop.clone()));
         Ok(Self {
             deliveries,

@@ -201,7 +201,7 @@ fn delete_topic(f: &Fixture, name: &str) -> Row {
 fn set_offsets(group: &str) -> Row {
     api_with(
         &format!("POST /groups/:{group}/offsets"),
-        json!({"topic": "wide", "to": "-1h"}),
+        json!({"topic": "wide", "to": "-1h", "allow_skip": "all"}),
     )
 }
 

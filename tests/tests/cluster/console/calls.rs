@@ -131,7 +131,7 @@ async fn every_response_matches_the_openapi_file() -> Result<()> {
     let changes = [
         ("patch /moves", json!({"bytes_per_second": 1024})),
         ("post /moves/cancel", json!({"topic": "t", "partition": 0})),
-        ("patch /topics/{topic}", json!({"partitions": 2})),
+        ("patch /topics/{topic}", json!({"partitions": 2, "force": true})),
         ("patch /queues/{queue}", json!({"lock": "1m"})),
         ("post /queues/{queue}/redrive", json!({"only": ["0:0"]})),
         ("post /queues/{queue}/messages", json!({"value": "a"})),

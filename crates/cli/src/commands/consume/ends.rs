@@ -208,11 +208,7 @@ impl Ends {
 }
 
 /// Returns the group's committed offsets.
-pub(super) async fn committed(
-    client: &Client,
-    group: &str,
-    timeout: Duration,
-) -> Result<BTreeMap<TopicPartition, u64>> {
+async fn committed(client: &Client, group: &str, timeout: Duration) -> Result<BTreeMap<TopicPartition, u64>> {
     match client.admin().timeout(timeout).group_offsets(group).await {
         Ok(offsets) => Ok(offsets
             .into_iter()

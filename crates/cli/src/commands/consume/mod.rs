@@ -9,7 +9,7 @@ mod reading;
 mod start;
 mod topics;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
@@ -43,7 +43,7 @@ pub(crate) struct Flags {
     #[command(flatten)]
     topics: TopicFlags,
     /// Consume as a member of this group: share partitions with other members, and commit the
-    /// offsets of printed records
+    /// offsets of printed records. Into a pipe, a record counts once its reader has taken it
     #[arg(short, long, value_name = "GROUP")]
     group: Option<String>,
     /// Static member id: a consumer that restarts with the same id keeps its partitions without a
@@ -51,8 +51,8 @@ pub(crate) struct Flags {
     #[arg(long, value_name = "NAME", requires = "group")]
     instance_id: Option<String>,
     /// Start position: beginning, latest, an offset, @2026-11-30T14:00Z, @2026-11-30, @ followed by
-    /// Unix seconds or milliseconds, or -1h for one hour ago. With --group, only beginning or
-    /// latest is allowed, and applies only to partitions without a committed offset
+    /// Unix seconds or milliseconds, or -1h for one hour ago. With --group, only beginning
+    /// (the default) or latest is allowed, and applies only where the group has no position
     #[arg(
         long,
         value_name = "WHERE",
@@ -136,20 +136,20 @@ async fn consume(flags: &Flags, signalled: CancellationToken) -> Result<()> {
     };
     let reading = ConsumeLoop {
         consumer,
-        printer: Printer::new(flags.output, flags.format.clone()),
+        printer: Printer::new(flags.output, flags.format.clone(), flags.group.is_some()),
         filter: flags.filter.to_filter(),
         decoder: (!flags.raw).then(|| super::decoder(client.admin())),
         stop: Stop {
             until: flags.until.filter(|_| ends.is_none()).map(|moment_ms| Until {
                 moment_ms,
                 query,
+                has_all_partitions: flags.topics.has_all_partitions(),
                 passed: BTreeSet::new(),
             }),
             ends,
         },
         left: flags.records.unwrap_or(u64::MAX),
-        unmarked: Vec::new(),
-        unwritten: 0,
+        unmarked: VecDeque::new(),
         is_member: flags.group.is_some(),
         idle: Idle {
             client: client.clone(),
@@ -174,7 +174,7 @@ struct Setup {
 
 async fn prepare(flags: &Flags) -> Result<Setup> {
     let reset = flags.start().filter(|_| flags.group.is_some()).map(From::reset);
-    let reset = reset.transpose()?;
+    let reset = reset.transpose()?.unwrap_or_default();
     let client = flags.connect.client().await?;
     let partitions = flags
         .topics
@@ -204,7 +204,7 @@ async fn prepare(flags: &Flags) -> Result<Setup> {
         .await;
     }
     let consumer = match &flags.group {
-        Some(group) => join(flags, &client, group, &partitions, reset).await?,
+        Some(group) => join(flags, &client, group, reset).await?,
         None => assign(flags, &client, &partitions).await?,
     };
     Ok(Setup {
@@ -252,17 +252,7 @@ impl Flags {
     }
 }
 
-async fn join(
-    flags: &Flags,
-    client: &Client,
-    group: &str,
-    partitions: &[TopicPartition],
-    reset: Option<OffsetReset>,
-) -> Result<Consumer> {
-    let reset = match reset {
-        Some(reset) => reset,
-        None => start::of_group(client, group, partitions, flags.connect.timeout()).await?,
-    };
+async fn join(flags: &Flags, client: &Client, group: &str, reset: OffsetReset) -> Result<Consumer> {
     let mut member = client
         .group(group)
         .topics(flags.topics.topics.iter().map(String::as_str))
@@ -301,6 +291,7 @@ async fn assign(flags: &Flags, client: &Client, partitions: &[TopicPartition]) -
     Ok(client
         .consumer()
         .assign(assigned)
+        .follow_added_partitions(flags.topics.has_all_partitions() && flags.stops_at().is_none())
         .read_uncommitted(flags.uncommitted)
         .build()
         .await?)

@@ -1,11 +1,11 @@
 //! Reads and prints records until the run ends. In a group, the printed records are committed.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use anyhow::Result;
 use futures::FutureExt;
-use tidelog_client::{ConsumedRecord, Consumer, OffsetAt, TopicPartition};
+use tidelog_client::{ConsumedRecord, Consumer, OffsetAt, PartitionIndex, TopicPartition};
 use tidelog_toolkit::filter::Filter;
 use tidelog_toolkit::schemas::{Decoder, JsonParts};
 use tidelog_types::plural;
@@ -13,12 +13,14 @@ use tokio_util::sync::CancellationToken;
 
 use super::ends::{Ends, EndsQuery};
 use super::idle::Idle;
-use super::printer::{MAX_UNFLUSHED, Printer};
+use super::printer::Printer;
 use crate::exit::{Exit, Failure, is_broken_pipe};
 use crate::{interrupt, report};
 
 /// Interval between checks for the end while no records arrive.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// Maximum number of records that are read between two flushes.
+const MAX_UNMARKED: usize = 1_000;
 /// Grace period for flushing buffered output after a signal. Records that are not flushed by then
 /// count as not written.
 const WRITE_GRACE: Duration = Duration::from_millis(500);
@@ -35,10 +37,9 @@ pub(super) struct ConsumeLoop<'a> {
     pub(super) stop: Stop<'a>,
     /// Number of records that may still be shown.
     pub(super) left: u64,
-    /// Records that may not have been flushed yet, and so must not be committed.
-    pub(super) unmarked: Vec<ConsumedRecord>,
-    /// Number of the `unmarked` records that were printed.
-    pub(super) unwritten: u64,
+    /// Records that must not be committed yet, each with the number of records that were printed up
+    /// to and including it.
+    pub(super) unmarked: VecDeque<(ConsumedRecord, u64)>,
     pub(super) is_member: bool,
     pub(super) idle: Idle,
     /// Number of records read, including those that were filtered out.
@@ -58,6 +59,8 @@ pub(super) struct Until<'a> {
     pub(super) moment_ms: i64,
     /// The query for the end offsets, to be run once `moment_ms` is reached.
     pub(super) query: EndsQuery<'a>,
+    /// True if the partitions that are added until then are read too.
+    pub(super) has_all_partitions: bool,
     /// Partitions that have already delivered a record with a timestamp at or after `moment_ms`.
     /// This can happen early, because record timestamps may lie in the future.
     pub(super) passed: BTreeSet<TopicPartition>,
@@ -122,7 +125,7 @@ impl ConsumeLoop<'_> {
                 None => JsonParts::default(),
             };
             self.print(record, &json)?;
-            if self.unmarked.len() >= MAX_UNFLUSHED || self.printer.is_full() {
+            if self.unmarked.len() >= MAX_UNMARKED || self.printer.is_full() {
                 self.flush().await?;
                 self.stop.resolve_ends().await?;
             }
@@ -134,11 +137,10 @@ impl ConsumeLoop<'_> {
         if self.filter.matches(&record, json) {
             self.printer.print(&record, json)?;
             self.left -= 1;
-            self.unwritten += 1;
             self.is_shown = true;
         }
         self.read += 1;
-        self.unmarked.push(record);
+        self.unmarked.push_back((record, self.printer.printed()));
         Ok(())
     }
 
@@ -152,16 +154,22 @@ impl ConsumeLoop<'_> {
 
     async fn flush(&mut self) -> Result<()> {
         self.printer.flush().await?;
-        self.unwritten = 0;
-        for record in self.unmarked.drain(..) {
+        self.mark_delivered();
+        Ok(())
+    }
+
+    fn mark_delivered(&mut self) {
+        let delivered = self.printer.delivered();
+        while let Some((record, _)) = self.unmarked.pop_front_if(|(_, printed)| *printed <= delivered) {
             if self.is_member {
                 self.consumer.mark(&record);
             }
         }
-        Ok(())
     }
 
-    async fn finish(self, read: Result<()>, signalled: &CancellationToken) -> Result<()> {
+    async fn finish(mut self, read: Result<()>, signalled: &CancellationToken) -> Result<()> {
+        let unwritten = self.printer.printed() - self.printer.delivered();
+        self.mark_delivered();
         let leaving = || "waiting for the final offset commit".to_owned();
         let closing = crate::waiting::on(leaving, self.consumer.close(CLOSE));
         let too_late = async {
@@ -182,7 +190,7 @@ impl ConsumeLoop<'_> {
             );
         }
         match read {
-            // The reader closed our output. The records written until then are committed.
+            // The reader closed our output. The records that it has taken are committed.
             Err(error) if is_broken_pipe(&error) => {}
             read => read?,
         }
@@ -197,7 +205,7 @@ impl ConsumeLoop<'_> {
         } else {
             ""
         };
-        let text = match self.unwritten {
+        let text = match unwritten {
             0 => String::new(),
             unwritten => format!(
                 "interrupted: {} may not have been written to standard output{committed}",
@@ -222,15 +230,41 @@ impl Stop<'_> {
     /// Resolves the end offsets once the `--until` time has come.
     async fn resolve_ends(&mut self) -> Result<()> {
         let now = jiff::Timestamp::now().as_millisecond();
-        if let Some(mut until) = self.until.take_if(|until| now >= until.moment_ms) {
-            until.query.at = OffsetAt::Timestamp(until.moment_ms);
-            self.ends = Some(Ends::of(&until.query).await?);
+        if let Some(until) = self.until.take_if(|until| now >= until.moment_ms) {
+            let partitions = until.partitions().await?;
+            let query = EndsQuery {
+                at: OffsetAt::Timestamp(until.moment_ms),
+                partitions: &partitions,
+                ..until.query
+            };
+            self.ends = Some(Ends::of(&query).await?);
         }
         Ok(())
     }
 }
 
 impl Until<'_> {
+    /// Returns the partitions to read, with those that were added since the start.
+    async fn partitions(&self) -> Result<Vec<TopicPartition>> {
+        if !self.has_all_partitions {
+            return Ok(self.query.partitions.to_vec());
+        }
+        let (admin, mut all) = (self.query.client.admin().timeout(self.query.timeout), Vec::new());
+        for of_topic in self
+            .query
+            .partitions
+            .chunk_by(|one, next| one.topic == next.topic)
+        {
+            let topic = &of_topic[0].topic;
+            let partitions = admin.describe_topic(topic.as_str()).await?.partitions;
+            all.extend(partitions.iter().map(|one| TopicPartition {
+                topic: topic.clone(),
+                partition: PartitionIndex(one.partition),
+            }));
+        }
+        Ok(all)
+    }
+
     fn is_passed_by(&mut self, record: &ConsumedRecord) -> bool {
         let partition = record.topic_partition();
         if record.timestamp_ms >= self.moment_ms {

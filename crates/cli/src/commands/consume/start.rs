@@ -1,45 +1,16 @@
-//! The start offsets: the group's committed offsets, or the position from the command line.
+//! The start offsets of a consumer without a group.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::Result;
-use tidelog_client::{Client, OffsetAt, OffsetReset, StartAt, TopicPartition};
+use tidelog_client::{Client, OffsetAt, StartAt, TopicPartition};
 
-use super::ends::committed;
 use super::from::From;
-use crate::exit::Failure;
 use crate::report;
 
 /// The log start and end offset of each partition.
 type Bounds = BTreeMap<TopicPartition, (u64, u64)>;
-
-/// Returns the reset policy for a member without `--from`. Fails if a partition has records but no
-/// committed offset.
-pub(super) async fn of_group(
-    client: &Client,
-    group: &str,
-    partitions: &[TopicPartition],
-    timeout: Duration,
-) -> Result<OffsetReset> {
-    let committed = committed(client, group, timeout).await?;
-    let open: Vec<_> = partitions
-        .iter()
-        .filter(|partition| !committed.contains_key(partition))
-        .cloned()
-        .collect();
-    let bounds = bounds(client, &open, timeout).await?;
-    match bounds.iter().find(|(_, (start, end))| start < end) {
-        None => Ok(OffsetReset::Earliest),
-        Some((partition, _)) => {
-            let text = format!(
-                "group {group} has no committed offset for {partition}, and the partition has records; \
-                 choose where to start with --from beginning or --from latest"
-            );
-            Err(Failure::usage(text).into())
-        }
-    }
-}
 
 /// Returns the start position of each partition when there is no group. An offset outside a
 /// partition's range is clamped, with a notice to the user.

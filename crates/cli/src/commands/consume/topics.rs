@@ -56,6 +56,11 @@ impl TopicFlags {
         Ok(all)
     }
 
+    /// True unless single partitions were chosen.
+    pub(super) fn has_all_partitions(&self) -> bool {
+        self.partition.is_empty()
+    }
+
     fn chosen(&self, topic: &str, there: Vec<TopicPartition>) -> Result<Vec<TopicPartition>> {
         if self.partition.is_empty() {
             return Ok(there);

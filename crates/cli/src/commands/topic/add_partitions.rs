@@ -4,8 +4,10 @@ use anyhow::Result;
 use clap::Args;
 use serde::Serialize;
 use tidelog_client::NewPartitions;
+use tidelog_toolkit::reordering;
 
 use crate::args::ConnectFlags;
+use crate::exit::{Exit, Failure};
 use crate::output::{self, OutputFlag};
 use crate::suggest;
 
@@ -17,8 +19,8 @@ pub(crate) struct Flags {
     /// The new total number of partitions; must be higher than the current one
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     to: u32,
-    /// Allow this although keys move to other partitions: a compacted topic then keeps their old
-    /// values, a queue loses their order, and their message ids are forgotten
+    /// Allow this although keys move to other partitions: a queue or a lagging group then loses
+    /// their order, a compacted topic keeps their old values, and their message ids are forgotten
     #[arg(long)]
     force: bool,
     /// Validate the request without changing anything
@@ -43,11 +45,22 @@ struct AddPartitionsOutput<'a> {
 pub(super) async fn run(flags: &Flags) -> Result<()> {
     let admin = flags.connect.admin().await?;
     let (name, partitions) = (flags.name.as_str(), flags.to);
-    let new = NewPartitions::increase_to(partitions)
-        .force(flags.force)
-        .validate_only(flags.dry_run);
-    if let Err(error) = admin.add_partitions(name, new).await {
-        return Err(suggest::topic_error(&admin, name, error).await);
+    let new = NewPartitions::increase_to(partitions).force(flags.force);
+    let add = async |new: NewPartitions| match admin.add_partitions(name, new).await {
+        Ok(()) => Ok(()),
+        Err(error) => Err(suggest::topic_error(&admin, name, error).await),
+    };
+    add(new.validate_only(true)).await?;
+    match reordering::find(&admin, &name.parse()?).await {
+        None => {}
+        Some(reordering) if flags.force => crate::report!("tidelog: warning: {reordering}"),
+        Some(reordering) => {
+            let text = format!("{reordering}; stop the producers until no group lags, or add --force");
+            return Err(Failure::new(Exit::Failed, text).into());
+        }
+    }
+    if !flags.dry_run {
+        add(new).await?;
     }
     let shown = AddPartitionsOutput {
         name,

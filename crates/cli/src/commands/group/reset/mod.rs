@@ -3,13 +3,11 @@
 mod scope;
 mod target;
 
-use std::collections::BTreeMap;
-
 use anyhow::Result;
 use clap::Args;
 use serde::Serialize;
 use tidelog_client::{Admin, Client, ErrorCode, TopicPartition};
-use tidelog_toolkit::reset::{NewOffset, PartitionOffsets, look_up, plan};
+use tidelog_toolkit::reset::{PartitionReset, Positions, Reset, ResetError, SkipLimit, positions};
 use tidelog_types::plural;
 
 use scope::Scope;
@@ -20,20 +18,26 @@ use crate::exit::{Exit, Failure};
 use crate::output::{self, Columns, OutputFlag, or_dash};
 use crate::suggest;
 
+/// Length of the longest plan that a dry run prints in its advice.
+const MAX_SHOWN_PLAN: usize = 400;
+
 /// Flags of `tidelog group reset-offsets`.
 #[derive(Debug, Args)]
 pub(crate) struct Flags {
     /// Consumer group id; with --topic, the group need not exist yet
     group: String,
     /// Topic to reset, or TOPIC:0,2 for selected partitions; repeatable. By default all partitions
-    /// with a committed offset
-    #[arg(long, value_name = "TOPIC[:PARTITIONS]")]
+    /// in which the group has a position
+    #[arg(long, value_name = "TOPIC[:PARTITIONS]", conflicts_with = "to_plan")]
     topic: Vec<Scope>,
     #[command(flatten)]
     to: TargetFlags,
     /// Apply the new offsets. Without this flag the command only shows them
     #[arg(long)]
     execute: bool,
+    /// Allow the reset to skip up to this many unread records, or all. By default it skips none
+    #[arg(long, value_name = "N|all")]
+    allow_skip: Option<SkipLimit>,
     #[command(flatten)]
     output: OutputFlag,
     #[command(flatten)]
@@ -46,6 +50,10 @@ struct ResetOutput {
     group: String,
     /// False after a dry run.
     executed: bool,
+    /// Number of unread records that the group will not get.
+    skipped: u64,
+    /// The value for `--to-plan`.
+    plan: String,
     partitions: Vec<ShownPartition>,
 }
 
@@ -59,51 +67,93 @@ struct ShownPartition {
     committed: u64,
     end: u64,
     lag: u64,
+    skipped: u64,
 }
 
 /// Runs the command.
 pub(super) async fn run(flags: &Flags) -> Result<()> {
-    let target = flags.to.target()?;
     let client = flags.connect.client().await?;
     let admin = client.admin().timeout(flags.connect.timeout());
     let members = members(&admin, flags).await?;
     if flags.execute && members > 0 {
         return Err(is_in_use(&flags.group, members).into());
     }
-    let committed = committed(&admin, &flags.group).await?;
-    let partitions = chosen(&client, flags, &committed).await?;
-    let known = look_up(&admin, &partitions, &committed, target).await?;
-    let new = plan(target, &known).map_err(|problem| Failure::new(Exit::Failed, problem))?;
+    let positions = positions(&admin, &flags.group).await?;
+    let reset = match &flags.to.to_plan {
+        Some(plan) => Reset::as_planned(&admin, &positions, plan).await,
+        None => {
+            let partitions = chosen(&client, flags, &positions).await?;
+            Reset::to(&admin, &positions, &partitions, flags.to.target()?).await
+        }
+    };
+    let reset = reset.map_err(|error| match error {
+        ResetError::Cluster(error) => anyhow::Error::from(error),
+        ResetError::Impossible(text) | ResetError::Outdated(text) => Failure::new(Exit::Failed, text).into(),
+    })?;
     if flags.execute {
-        let offsets = new.iter().map(|(partition, new)| (partition.clone(), new.offset));
-        admin.commit_group_offsets(&flags.group, offsets).await?;
+        let offsets = reset
+            .offsets(flags.allow_skip.unwrap_or_default())
+            .map_err(|refused| {
+                let advice = format!(
+                    "to skip them, add --allow-skip {} or --allow-skip all",
+                    refused.skipped
+                );
+                Failure::new(Exit::Failed, format!("{refused}; {advice}"))
+            })?;
+        admin.commit_copied_offsets(&flags.group, offsets).await?;
     }
-    for note in new.values().filter_map(|new| new.note.as_deref()) {
+    for note in reset.partitions.values().filter_map(|new| new.note.as_deref()) {
         crate::report!("{note}");
     }
-    show(flags, &known, &new)?;
-    if flags.topic.is_empty() {
+    show(flags, &reset)?;
+    if flags.is_of_positions() {
+        let partitions: Vec<_> = reset.partitions.keys().cloned().collect();
         report_left_out(&client, flags, &partitions).await?;
     }
+    if reset.skipped() > 0 {
+        let skips = if flags.execute {
+            "has skipped"
+        } else {
+            "would skip"
+        };
+        crate::report!("the reset {skips} {}", reset.describe_skipped());
+    }
     if !flags.execute {
-        crate::report!("dry run: nothing was changed; add --execute to apply the new offsets");
-        if members > 0 {
-            crate::report!(
-                "group {} has {}; stop its consumers first",
-                flags.group,
-                plural(members, "active member")
-            );
-        }
+        report_dry_run(flags, &reset, members);
     }
     Ok(())
 }
 
-/// Returns the number of members in the group. With `--topic`, a group that does not exist counts
-/// as empty, so that offsets can be set before its first member joins.
+impl Flags {
+    /// True if the group's positions select the partitions.
+    fn is_of_positions(&self) -> bool {
+        self.topic.is_empty() && self.to.to_plan.is_none()
+    }
+}
+
+fn report_dry_run(flags: &Flags, reset: &Reset, members: usize) {
+    let execute = match reset.skipped() {
+        0 => "--execute".to_owned(),
+        skipped => format!("--execute --allow-skip {skipped}"),
+    };
+    let plan = match reset.plan().to_string() {
+        plan if plan.len() <= MAX_SHOWN_PLAN => plan,
+        _ => "PLAN, with the `plan` of `-o json`".to_owned(),
+    };
+    crate::report!("dry run: nothing was changed; add {execute} to compute the offsets again and apply them");
+    crate::report!("to apply exactly these offsets, use {execute} --to-plan {plan}");
+    if members > 0 {
+        let members = plural(members, "active member");
+        crate::report!("group {} has {members}; stop its consumers first", flags.group);
+    }
+}
+
+/// Returns the number of members in the group. With named topics, a group that does not exist
+/// counts as empty, so that offsets can be set before its first member joins.
 async fn members(admin: &Admin, flags: &Flags) -> Result<usize> {
     match admin.describe_group(&flags.group).await {
         Ok(group) => Ok(group.members.len()),
-        Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) && !flags.topic.is_empty() => Ok(0),
+        Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) && !flags.is_of_positions() => Ok(0),
         Err(error) => Err(suggest::group_error(admin, &flags.group, error).await),
     }
 }
@@ -117,26 +167,14 @@ fn is_in_use(group: &str, members: usize) -> Failure {
     Failure::new(Exit::Failed, message)
 }
 
-async fn committed(admin: &Admin, group: &str) -> Result<BTreeMap<TopicPartition, u64>> {
-    let offsets = admin.group_offsets(group).await?;
-    Ok(offsets
-        .into_iter()
-        .map(|committed| (committed.partition, committed.offset))
-        .collect())
-}
-
-async fn chosen(
-    client: &Client,
-    flags: &Flags,
-    committed: &BTreeMap<TopicPartition, u64>,
-) -> Result<Vec<TopicPartition>> {
+async fn chosen(client: &Client, flags: &Flags, positions: &Positions) -> Result<Vec<TopicPartition>> {
     let mut chosen = Vec::new();
     for scope in &flags.topic {
         let there = crate::waiting::for_topic(client, &scope.topic, flags.connect.timeout()).await?;
         chosen.extend(scope.of(there)?);
     }
     if flags.topic.is_empty() {
-        chosen.extend(committed.keys().cloned());
+        chosen.extend(positions.keys().cloned());
     }
     chosen.sort_unstable();
     chosen.dedup();
@@ -166,26 +204,22 @@ async fn report_left_out(client: &Client, flags: &Flags, chosen: &[TopicPartitio
     Ok(())
 }
 
-fn show(
-    flags: &Flags,
-    known: &BTreeMap<TopicPartition, PartitionOffsets>,
-    new: &BTreeMap<TopicPartition, NewOffset>,
-) -> Result<()> {
-    let partition = |(partition, known): (&TopicPartition, &PartitionOffsets)| {
-        let committed = new.get(partition)?.offset;
-        Some(ShownPartition {
-            topic: partition.topic.to_string(),
-            partition: partition.partition.0,
-            before: known.committed,
-            committed,
-            end: known.end,
-            lag: known.end.saturating_sub(committed),
-        })
+fn show(flags: &Flags, reset: &Reset) -> Result<()> {
+    let partition = |(partition, new): (&TopicPartition, &PartitionReset)| ShownPartition {
+        topic: partition.topic.to_string(),
+        partition: partition.partition.0,
+        before: new.known.committed,
+        committed: new.offset,
+        end: new.known.end,
+        lag: new.lag(),
+        skipped: new.skipped_count(),
     };
     let shown = ResetOutput {
         group: flags.group.clone(),
         executed: flags.execute,
-        partitions: known.iter().filter_map(partition).collect(),
+        skipped: reset.skipped(),
+        plan: reset.plan().to_string(),
+        partitions: reset.partitions.iter().map(partition).collect(),
     };
     output::show(flags.output.output, &shown, |_| columns(&shown))
 }
@@ -196,7 +230,7 @@ fn columns(shown: &ResetOutput) -> Columns {
     } else {
         "WOULD-COMMIT"
     };
-    let mut columns = Columns::new(&["TOPIC", "PARTITION", "BEFORE", new, "END", "LAG"]);
+    let mut columns = Columns::new(&["TOPIC", "PARTITION", "BEFORE", new, "END", "LAG", "SKIPPED"]);
     for partition in &shown.partitions {
         columns.row([
             partition.topic.clone(),
@@ -205,6 +239,7 @@ fn columns(shown: &ResetOutput) -> Columns {
             partition.committed.to_string(),
             partition.end.to_string(),
             partition.lag.to_string(),
+            partition.skipped.to_string(),
         ]);
     }
     columns

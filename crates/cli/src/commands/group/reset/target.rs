@@ -1,7 +1,7 @@
-//! The five mutually exclusive flags that choose the target of an offset reset.
+//! The mutually exclusive flags that choose the target of an offset reset.
 
 use clap::Args;
-use tidelog_toolkit::reset::Target;
+use tidelog_toolkit::reset::{Plan, Target};
 
 use crate::args::moment;
 use crate::exit::Failure;
@@ -27,10 +27,14 @@ pub(super) struct TargetFlags {
     /// Move the committed offset forward by this many records, or back if negative
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     shift_by: Option<i64>,
+    /// Reset to exactly the offsets of a dry run, which prints its plan; fails if the group or a
+    /// topic has changed since
+    #[arg(long, value_name = "PLAN", allow_hyphen_values = true)]
+    pub(super) to_plan: Option<Plan>,
 }
 
 impl TargetFlags {
-    /// Returns the target from the flag that was given.
+    /// Returns the target from the flag that was given, unless that is `--to-plan`.
     pub(super) fn target(&self) -> Result<Target, Failure> {
         let flags = [
             self.to_earliest.then_some(Target::Earliest),
