@@ -44,6 +44,8 @@ enum Step {
     Torture,
     /// Torture real brokers and their bucket, and restore from it
     BucketTorture,
+    /// Account for each record of real clients' groups, with default settings
+    GroupTorture,
     /// Run the long forms of two cluster tests
     LongTests,
     /// Run the demo with a release build
@@ -101,6 +103,7 @@ impl Step {
             proving::torture(&TortureArgs {
                 minutes,
                 release: false,
+                program: None,
                 rest,
             })
         };
@@ -115,6 +118,7 @@ impl Step {
             Self::BucketUpgrade => proving::upgrade(&UpgradeArgs::with_bucket()),
             Self::Torture => torture(Vec::new()),
             Self::BucketTorture => torture(vec!["--bucket".to_owned()]),
+            Self::GroupTorture => torture(vec!["--groups".to_owned()]),
             Self::LongTests => {
                 long_test("queues::orders", ("TIDELOG_QUEUE_ORDERS", "100000"))?;
                 long_test("transactions::expected_offset", ("TIDELOG_LONG_RACE", "1"))

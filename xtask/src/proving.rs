@@ -38,7 +38,10 @@ pub(crate) struct TortureArgs {
     /// Test a release build of the brokers
     #[arg(long)]
     pub(crate) release: bool,
-    /// Passed on, e.g. --seed N, --keep, --bucket
+    /// Test this `tidelog` program instead
+    #[arg(long, value_name = "FILE", value_parser = absolute, conflicts_with = "release")]
+    pub(crate) program: Option<PathBuf>,
+    /// Passed on, e.g. --seed N, --keep, --bucket, --groups
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     pub(crate) rest: Vec<String>,
 }
@@ -110,8 +113,12 @@ pub(crate) fn torture(args: &TortureArgs) -> Result<()> {
     prerequisites::for_build()?;
     prerequisites::for_tests()?;
     prerequisites::for_java()?;
+    if args.rest.iter().any(|word| word == "--groups") {
+        prerequisites::for_go()?;
+    }
     let built = Binaries::tested_by("--bin=torture", args.release)?;
     let mut torture = built.harness("torture")?;
+    torture.envs(args.program.iter().map(|program| ("TIDELOG_BIN", program)));
     torture.args(["--minutes", &args.minutes]).args(&args.rest);
     run(torture, "the torture")
 }

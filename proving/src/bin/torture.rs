@@ -33,6 +33,10 @@ struct Args {
     /// Limit each broker to 1 GiB of memory and a budget of 256 MiB, as the compose files do
     #[arg(long)]
     capped: bool,
+    /// Account for each record of six libraries' groups, with default settings. A fixed round of
+    /// some minutes comes first
+    #[arg(long, conflicts_with_all = ["only", "security", "bucket", "capped"])]
+    groups: bool,
 }
 
 fn minutes(text: &str) -> Result<f64, String> {
@@ -58,9 +62,14 @@ async fn run() -> Result<()> {
         "torture for {} minute(s), faults drawn from seed {seed}",
         args.minutes
     );
-    let began = Instant::now();
+    let (began, faults_for) = (Instant::now(), Duration::from_secs_f64(args.minutes * 60.0));
+    if args.groups {
+        torture::groups::run(faults_for, seed, args.keep).await?;
+        println!("no record was lost in {:.0} s", began.elapsed().as_secs_f64());
+        return Ok(());
+    }
     let report = torture::run(Plan {
-        faults_for: Duration::from_secs_f64(args.minutes * 60.0),
+        faults_for,
         seed,
         keep: args.keep,
         only: args.only,

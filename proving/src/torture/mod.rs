@@ -29,6 +29,8 @@
 //! With a bucket, all topics are evicted early, the store has faults of its own, and the run ends
 //! with a [`disaster`].
 //!
+//! [`groups`] is a run of its own, in which brokers and clients keep their defaults.
+//!
 //! State that clients cannot see (ISR, high watermarks, epochs) is checked by the simulation
 //! instead.
 
@@ -37,6 +39,7 @@ mod bucket;
 pub mod changes;
 pub mod disaster;
 pub mod expected;
+pub mod groups;
 mod guests;
 pub mod keys;
 pub mod librdkafka;

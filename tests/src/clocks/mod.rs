@@ -5,11 +5,15 @@ use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result};
+use rustix::process::Signal;
 use tempfile::TempDir;
 
 use crate::cluster::{Broker, Cluster};
 use crate::preload;
 use crate::program::Program;
+
+/// The length of a [leap](WrongClocks::leap).
+pub const LEAP: Duration = Duration::from_mins(11);
 
 /// The library, compiled into a folder of its own. It must outlive the brokers' starts.
 pub struct WrongClocks {
@@ -47,6 +51,12 @@ impl WrongClocks {
             broker,
             seconds(time)?.cast_signed() - seconds(SystemTime::now())?.cast_signed(),
         )
+    }
+
+    /// Moves a running broker's wall clock and its monotonic clock ahead by [`LEAP`], until the
+    /// process ends. Its timers fire as they would after a freeze of that length.
+    pub fn leap(&self, broker: &Broker) -> Result<()> {
+        broker.signal(Signal::USR2)
     }
 
     /// Returns a runner of commands that have the clock of the cluster's first broker.
