@@ -77,6 +77,8 @@ impl ClassPath {
         let logging = programs().join("log4j2.properties");
         let mut java = Command::new("java");
         java.args(options)
+            // Otherwise the JVM warns when Kafka's codecs load their libraries.
+            .arg("--enable-native-access=ALL-UNNAMED")
             .arg(format!("-Dlog4j2.configurationFile={}", logging.display()))
             .arg("-cp")
             .arg(&self.0)
