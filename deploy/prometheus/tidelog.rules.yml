@@ -117,12 +117,30 @@ groups:
           docs: docs/using/consumer-groups.md#lag
 
       - alert: TidelogGroupLostRecords
-        expr: max by (job, consumergroup, topic) (tidelog_consumergroup_lost_records) > 0
+        expr: >-
+          max by (job, consumergroup, topic) (tidelog_consumergroup_lost_records) > 0
+          or time() - max by (job, consumergroup, topic) (tidelog_consumergroup_last_loss_timestamp_seconds) < 3600
         for: 0m
         labels: {severity: warning}
         annotations:
-          summary: Retention deleted records before a group had read them.
-          docs: docs/using/consumer-groups.md#lag
+          summary: Records were deleted before a group had read them, or the group jumped over them.
+          docs: docs/using/consumer-groups.md#skipped-records
+
+      - alert: TidelogGroupStuck
+        expr: max by (job, consumergroup, topic) (tidelog_consumergroup_stuck) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A record has waited for a running group for over 15 minutes. `tidelog group describe` names the member.
+          docs: docs/using/consumer-groups.md#why-is-my-group-slow
+
+      - alert: TidelogGroupNearRetention
+        expr: max by (job, consumergroup, topic) (tidelog_consumergroup_at_risk) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Retention may soon delete records that a group has not read. Let it catch up, or delete it.
+          docs: docs/using/consumer-groups.md#retention-waits-for-groups
 
       - alert: TidelogGroupsLeftOut
         expr: max by (job) (tidelog_consumergroup_partitions_left_out) > 0

@@ -253,6 +253,39 @@ tests:
         exp_samples:
           - {labels: '{alertname="TidelogGroupLostRecords", job="tidelog", consumergroup="billing", topic="orders"}', value: 1}
 
+  - name: GroupJumpedOverRecords
+    interval: 1m
+    input_series:
+      - {series: 'up{job="tidelog", instance="a"}', values: 1x60}
+      - {series: 'tidelog_consumergroup_last_loss_timestamp_seconds{job="tidelog", instance="a", consumergroup="billing", topic="orders"}', values: _x9 600x50}
+    promql_expr_test:
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 45m
+        exp_samples:
+          - {labels: '{alertname="TidelogGroupLostRecords", job="tidelog", consumergroup="billing", topic="orders"}', value: 1}
+
+  - name: GroupStuck
+    interval: 1m
+    input_series:
+      - {series: 'up{job="tidelog", instance="a"}', values: 1x60}
+      - {series: 'tidelog_consumergroup_stuck{job="tidelog", instance="a", consumergroup="billing", topic="orders"}', values: 0x20 1x40}
+    promql_expr_test:
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 45m
+        exp_samples:
+          - {labels: '{alertname="TidelogGroupStuck", job="tidelog", consumergroup="billing", topic="orders"}', value: 1}
+
+  - name: GroupNearRetention
+    interval: 1m
+    input_series:
+      - {series: 'up{job="tidelog", instance="a"}', values: 1x60}
+      - {series: 'tidelog_consumergroup_at_risk{job="tidelog", instance="a", consumergroup="billing", topic="orders"}', values: 0x20 1x40}
+    promql_expr_test:
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 45m
+        exp_samples:
+          - {labels: '{alertname="TidelogGroupNearRetention", job="tidelog", consumergroup="billing", topic="orders"}', value: 1}
+
   - name: GroupsLeftOut
     interval: 1m
     input_series:

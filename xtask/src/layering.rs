@@ -121,7 +121,7 @@ const MAY_NAME: &[(&str, &[&str])] = &[
             "amqp",
         ],
     ),
-    ("tidelog-proto", &["types", "record"]),
+    ("tidelog-proto", &["types"]),
     ("tidelog-rocksdb-build", &[]),
     (
         "tidelog-storage",

@@ -611,8 +611,10 @@ impl Admin for AdminApi {
         request: Request<v1::DescribeLoadRequest>,
     ) -> Result<Response<v1::DescribeLoadResponse>, Status> {
         let caller = self.callers.of(&request);
-        let load = self.load.describe(&caller).await.map_err(denied)?;
-        Ok(Response::new(load::page(&caller, load, request.into_inner())))
+        let request = request.into_inner();
+        let load = self.load.describe(&caller, request.group_id.as_deref());
+        let load = load.await.map_err(denied)?;
+        Ok(Response::new(load::page(&caller, load, request)))
     }
 
     async fn describe_history(

@@ -1,11 +1,10 @@
 //! Committed offsets of groups: OffsetFetch and OffsetDelete.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, HashMap};
 
 use tidelog_broker::service::TopicRef;
 use tidelog_broker::service::groups::{AsMember, MAX_REPLICATION_WAIT, NamedPartitions};
-use tidelog_fair::gather;
-use tidelog_group::{CommitFailure, InstanceId, MemberEpoch, MemberId, NamedOffset, by_topic};
+use tidelog_group::{CommitFailure, InstanceId, MemberEpoch, MemberId, NamedOffset};
 use tidelog_kafka::StrBytes;
 use tidelog_kafka::messages::offset_delete_response::{
     OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
@@ -17,13 +16,11 @@ use tidelog_kafka::messages::offset_fetch_response::{
 use tidelog_kafka::messages::{
     OffsetDeleteRequest, OffsetDeleteResponse, OffsetFetchRequest, OffsetFetchResponse, TopicName,
 };
-use tidelog_types::{
-    ErrorCode, GroupId, Offset, PartitionIndex, Refusal, TopicId, TopicIdPartition, TopicName as KnownName,
-};
+use tidelog_types::{ErrorCode, GroupId, PartitionIndex, Refusal, TopicId, TopicName as KnownName};
 
 use crate::call::Call;
 use crate::convert::text;
-use crate::draft::{Draft, MAX_CONCURRENT};
+use crate::draft::Draft;
 use crate::offsets::EARLIEST;
 
 /// Topics with their partition indexes.
@@ -279,13 +276,15 @@ async fn committed(
     };
     let groups = &call.api.groups;
     let offsets = groups
-        .offsets(&call.caller, group, member, wanted.map(named))
+        .offsets(&call.caller, group.clone(), member, wanted.map(named))
         .await?;
+    let (unstable, refused) = (offsets.unstable.clone(), offsets.refused_topics.clone());
+    let found = groups.within_logs(&group, offsets).await?;
     let place = |topic: &str, partition: PartitionIndex| {
         let index = partition.0.cast_signed();
         ((topic.to_owned(), index), index)
     };
-    let committed = offsets.committed.into_iter().map(|found: NamedOffset| {
+    let committed = found.into_iter().map(|found: NamedOffset| {
         let (place, index) = place(found.partition.topic.as_str(), found.partition.partition);
         let committed = found.committed;
         let found = OffsetEntry {
@@ -301,23 +300,9 @@ async fn committed(
         };
         (place, found)
     });
-    // For newly added partitions without a committed offset, return the log start offset. Otherwise
-    // a client might start at the end of such a partition and skip records.
     let topics = groups.topics();
     let name = |id: TopicId| topics.name(id).map(ToString::to_string);
-    let log_starts = log_starts(call, &offsets.from_log_start).await;
-    let added = log_starts.into_iter().filter_map(|(partition, log_start)| {
-        let (place, index) = place(&name(partition.topic_id)?, partition.partition);
-        let found = OffsetEntry {
-            index,
-            offset: log_start.0.cast_signed(),
-            leader_epoch: -1,
-            metadata: String::new(),
-            error_code: 0,
-        };
-        Some((place, found))
-    });
-    let unstable = offsets.unstable.iter().filter(|_| must_be_stable);
+    let unstable = unstable.iter().filter(|_| must_be_stable);
     let unstable = unstable.filter_map(|partition| {
         let (place, index) = place(&name(partition.topic_id)?, partition.partition);
         let found = OffsetEntry {
@@ -329,38 +314,7 @@ async fn committed(
         };
         Some((place, found))
     });
-    let refused = offsets.refused_topics.iter();
+    let refused = refused.iter();
     let refused = refused.map(|(topic, refusal)| (topic.to_string(), call.code(refusal.code)));
-    Ok((
-        added.chain(committed).chain(unstable).collect(),
-        refused.collect(),
-    ))
-}
-
-/// Returns the log start offset of each of `partitions`. It is 0 for a partition whose leader does
-/// not respond.
-async fn log_starts(call: &Call, partitions: &BTreeSet<TopicIdPartition>) -> Vec<(TopicIdPartition, Offset)> {
-    let image = call.api.topics.image();
-    let by_topic = by_topic(partitions).into_iter();
-    let lookups = by_topic.filter_map(|(id, numbers)| {
-        let topic = image.topic(id)?;
-        let at = |partition: &PartitionIndex| partition.0 as usize;
-        let (first, last) = (at(numbers.first()?), at(numbers.last()?));
-        Some(async move {
-            let bounds = call.api.topics.bounds(topic, first..last + 1).await;
-            let log_starts = numbers.into_iter().map(|partition| {
-                let bounds = bounds.get(at(&partition)).copied().flatten();
-                let log_starts = bounds.map_or(Offset(0), |bounds| bounds.log_start);
-                (
-                    TopicIdPartition {
-                        topic_id: id,
-                        partition,
-                    },
-                    log_starts,
-                )
-            });
-            log_starts.collect::<Vec<_>>()
-        })
-    });
-    gather(lookups, MAX_CONCURRENT, |_| {}).await.concat()
+    Ok((committed.chain(unstable).collect(), refused.collect()))
 }

@@ -122,6 +122,8 @@ pub use tidelog_types::{
     SchemaReference, SchemaSettings, SchemaValidation, SchemaVersion, Subject,
 };
 
+pub use tidelog_types::{OldestRecord, RetentionRisk, SkipReason, Skipped, TopicProgress};
+
 pub use acks::Acks;
 pub use admin::Admin;
 pub use admin::bucket::{ExpiredRecords, TopicCopy};

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use tidelog_types::archive::Archive;
 use tidelog_types::{
-    BrokerId, ClusterId, DirectoryId, PartitionRegistration, ProducerId, QueueId, TopicId, TopicIdPartition,
-    TopicName, UserName,
+    BrokerId, ClusterId, DirectoryId, LeaderEpoch, PartitionRegistration, ProducerId, QueueId, TopicId,
+    TopicIdPartition, TopicName, UserName,
 };
 
 use crate::broker::BrokerImage;
@@ -68,6 +68,8 @@ pub enum Change {
     },
     /// All producer ids below this value are allocated.
     NextProducerId(ProducerId),
+    /// New topics begin in this leader epoch, which is above those of the purged topics.
+    FirstEpoch(LeaderEpoch),
     /// A user, token, rule, quota or revoked certificate was added or replaced.
     SecuritySet(Entry),
     /// A user, token, rule, quota or revoked certificate was removed.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub use tidelog_types::setting::topic::*;
-use tidelog_types::{ErrorCode, RecordPart, Refusal, SchemaValidation};
+use tidelog_types::{ErrorCode, LeaderEpoch, RecordPart, Refusal, SchemaValidation};
 
 pub use self::mirrored::MirrorMark;
 pub(crate) use self::values::FILE_CONFIGS;
@@ -91,6 +91,7 @@ pub struct TopicConfigs {
     is_retention_chosen: bool,
     was_held: bool,
     renamed_ms: Option<i64>,
+    first_epoch: LeaderEpoch,
     /// It is not in `set`, because Kafka's AlterConfigs would remove it by omission.
     mirror: Option<Arc<MirrorMark>>,
     produce: ProduceConfigs,
@@ -273,7 +274,8 @@ impl TopicConfigs {
         Ok(changed
             .with_chosen_retention(is_chosen && records_choice)
             .with_former_hold(was_held)
-            .with_renamed_ms(self.renamed_ms))
+            .with_renamed_ms(self.renamed_ms)
+            .with_first_epoch(self.first_epoch))
     }
 
     /// Refuses a `min.insync.replicas` override above the replication factor, which no `acks=all`
@@ -299,6 +301,7 @@ impl TopicConfigs {
             is_retention_chosen: false,
             was_held: false,
             renamed_ms: None,
+            first_epoch: LeaderEpoch(0),
             mirror: None,
             produce: ProduceConfigs::default(),
         };
@@ -344,6 +347,18 @@ impl TopicConfigs {
     }
 
     #[must_use]
+    pub const fn with_first_epoch(mut self, first_epoch: LeaderEpoch) -> Self {
+        self.first_epoch = first_epoch;
+        self
+    }
+
+    /// Returns the leader epoch in which the topic's partitions began. A lower one belongs to an
+    /// earlier topic.
+    pub const fn first_epoch(&self) -> LeaderEpoch {
+        self.first_epoch
+    }
+
+    #[must_use]
     pub fn with_mirror(mut self, mirror: Option<Arc<MirrorMark>>) -> Self {
         self.mirror = mirror;
         self
@@ -368,6 +383,11 @@ impl TopicConfigs {
     /// True if a user is known to have set `retention.ms`.
     pub const fn is_retention_chosen(&self) -> bool {
         self.is_retention_chosen
+    }
+
+    /// True if `retention.ms` is the one that new topics get, and no user is known to have set it.
+    pub fn has_default_retention(&self) -> bool {
+        !self.is_retention_chosen && self.limit(RETENTION_MS) == Some(new_topic_retention_ms())
     }
 
     /// Returns the explicitly set configs, by name.
@@ -536,11 +556,9 @@ impl TopicConfigs {
             value: (*value).to_owned(),
             is_default: true,
         });
-        let is_given =
-            !self.is_retention_chosen && self.limit(RETENTION_MS) == Some(new_topic_retention_ms());
         let mut configs = self.effective(replication_factor);
         for config in &mut configs {
-            config.is_default |= is_given && config.name == RETENTION_MS;
+            config.is_default |= config.name == RETENTION_MS && self.has_default_retention();
         }
         configs.extend(unset);
         configs

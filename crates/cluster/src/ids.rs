@@ -38,7 +38,7 @@ impl FeatureLevel {
     /// Newest level that this build supports. Level 2 adds retention, restorable topics and adding
     /// partitions. Level 3 adds every topic config that Kafka's brokers accept, exact deletion of
     /// records, and log files. The later levels are described in [`crate::level`].
-    pub const NEWEST: Self = Self(6);
+    pub const NEWEST: Self = Self(7);
 }
 
 impl Default for FeatureLevel {

@@ -13,8 +13,8 @@ use tidelog_types::archive::Archive;
 use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::sickness::Sickness;
 use tidelog_types::{
-    BrokerId, ClusterId, DirectoryId, ErrorCode, GroupId, PartitionIndex, PartitionRegistration, ProducerId,
-    QueueId, Refusal, TopicId, TopicIdPartition, TopicName, UserName,
+    BrokerId, ClusterId, DirectoryId, ErrorCode, GroupId, LeaderEpoch, PartitionIndex, PartitionRegistration,
+    ProducerId, QueueId, Refusal, TopicId, TopicIdPartition, TopicName, UserName,
 };
 
 pub use self::delta::ImageDelta;
@@ -52,6 +52,8 @@ pub struct ClusterImage {
     pub lineage: Lineage,
     /// The first unallocated producer id.
     pub next_producer_id: ProducerIdMark,
+    /// A leader epoch above those of the purged topics: a new topic begins there.
+    pub first_epoch: LeaderEpoch,
     /// Users, tokens, rules and quotas. Other changes of the metadata keep this `Arc`.
     pub security: Arc<SecurityImage>,
     /// Schemas and subjects. Other changes of the metadata keep this `Arc`.
@@ -458,6 +460,7 @@ impl ClusterImage {
                 ..
             } => self.replay_partition(*partition, registration),
             Change::NextProducerId(id) => self.next_producer_id = ProducerIdMark(*id),
+            Change::FirstEpoch(epoch) => self.first_epoch = *epoch,
             Change::SecuritySet(entry) => Arc::make_mut(&mut self.security).set(entry),
             Change::SecurityRemoved(key) => Arc::make_mut(&mut self.security).remove(key),
             Change::Queue(queue) => {
@@ -562,6 +565,7 @@ impl ClusterImage {
         changes.extend((!self.lineage.0.is_empty()).then(|| Change::Lineage(self.lineage.clone())));
         changes.extend(self.brokers.values().cloned().map(Change::Broker));
         changes.push(Change::NextProducerId(self.next_producer_id.0));
+        changes.extend((self.first_epoch > LeaderEpoch(0)).then_some(Change::FirstEpoch(self.first_epoch)));
         for (at, topic_id) in &self.purged {
             changes.push(Change::TopicPurged {
                 topic_id: *topic_id,

@@ -48,6 +48,9 @@ pub const FOURTH: FeatureLevel = FeatureLevel(4);
 pub const FIFTH: FeatureLevel = FeatureLevel(5);
 /// The level of 1.1.0. Adds mirrors, SNS, policies, streams, leases and the bucket's history.
 pub const SIXTH: FeatureLevel = FeatureLevel(6);
+/// Not released yet. Adds groups' positions and their hold on retention, and leader epochs that
+/// continue from deleted topics.
+pub const SEVENTH: FeatureLevel = FeatureLevel(7);
 
 const REGISTRY: &str = "the schema registry";
 const SIGN_ON: &str = "single sign-on";

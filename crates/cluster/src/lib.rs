@@ -69,6 +69,7 @@ pub mod decide;
 pub mod election;
 pub mod expiry;
 pub mod failure_detector;
+mod first_epoch;
 pub mod governing;
 pub mod holdings;
 pub mod ids;

@@ -5,7 +5,7 @@ use tidelog_types::TopicId;
 use crate::change::Change;
 use crate::ids::FeatureLevel;
 use crate::image::{ClusterImage, MetadataIndex};
-use crate::rounds;
+use crate::{first_epoch, rounds};
 
 /// Maximum length of the purged list. Beyond this length the oldest entries are dropped. A broker
 /// that was down for so long that it missed those entries keeps its replicas of those topics and
@@ -31,5 +31,6 @@ pub(crate) fn purged(image: &ClusterImage, index: MetadataIndex, topics: &[Topic
         }
     });
     let counted = rounds::after_purge(image, topics);
-    forgotten.into_iter().chain(purged).chain(counted).collect()
+    let changes = forgotten.into_iter().chain(purged).chain(counted);
+    changes.chain(first_epoch::after_purge(image, topics)).collect()
 }

@@ -18,7 +18,7 @@ const summary = (data) => {
   const fresh = data.partitions.filter((one) => one.committed === null);
   const unread = data.uncommitted.map((one) => ({ ...one, partitions: one.partitions - fresh.filter(({ topic }) => topic === one.topic).length }));
   return [
-    data.lag ? `The lag is ${counted(data.lag, 'record')}${growth}.` : data.partitions.some((one) => one.lag === 0) ? 'The group has no lag.' : 'The lag is not known.',
+    data.lag ? `The lag is ${counted(data.lag, 'record')}${growth}.` : data.lag === 0 && data.partitions.length > 0 ? 'The group has no lag.' : 'The lag is not known.',
     fresh.some((one) => one.lag) && `It has not committed in ${counted(fresh.length, 'partition')}, where all records count.`,
     ...unread.filter((one) => one.partitions > 0).slice(0, 3).map((one) => `This leaves out ${counted(one.partitions, 'partition')} of ${one.topic} without a committed offset.`),
     ...data.partitions.filter((one) => one.beyond_end).slice(0, 3).map((one) => `The offset in ${one.topic} ${one.partition} lies beyond the end, so all its records count.`),
@@ -27,6 +27,19 @@ const summary = (data) => {
     slowest?.lag > 0 && `Furthest behind is ${who(slowest)}, with ${counted(slowest.lag, 'record')}.`,
   ].filter(Boolean).join(' ');
 };
+
+const ago = (ms) => (ms === null ? '–' : duration(Date.now() - ms));
+
+const progress = (page, { topics }, members) => topics.length > 0 && longTable(page, 'Progress of the group',
+  [['Topic'], ['Oldest record', 'n'], ['Waits in', 'wide'], ['Last progress', 'n wide'], ['Records a second', 'n wide'], ['Skipped', 'n']], topics,
+  (one) => [
+    link(['topics', one.topic], one.topic),
+    h('span', { class: one.stuck && 'warn' }, ago(one.oldest_appended)),
+    quiet(one.oldest_partition === null ? '–' : `partition ${one.oldest_partition}, ${members.get(one.oldest_member) ?? 'no member'}`),
+    ago(one.last_progress),
+    count(one.records_per_second),
+    Object.entries(one.skipped).map(([reason, skipped]) => `${count(skipped)} (${reason})`).join(', ') || '0',
+  ]);
 
 const resetting = (page, name) => {
   let target = 'time', topic = '', preview = null, previews = 0, maySkip = false, problem = '';
@@ -125,6 +138,7 @@ export const group = (page, name) => {
         h('div', {}, chart(page, 'Lag', [['records behind', history.lag]], { now: data.lag })),
         longTable(page, 'Partitions of the group', [['Partition'], ['Member', 'wide'], ['Committed offset', 'n'], ['End offset', 'n wide'], ['Lag', 'n']], data.partitions,
           (one) => [link(['topics', one.topic], `${one.topic} ${one.partition}`), quiet(members.get(one.member) ?? 'none'), next(one), count(one.end), lag(one.lag)]),
+        h('div', {}, progress(page, data, members)),
         h('div', {}, reset(data)),
         page.may('delete', 'group') && deletion(page, name, data),
       ];

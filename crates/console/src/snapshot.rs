@@ -12,14 +12,10 @@ use tidelog_client::{
 };
 use tidelog_toolkit::FindingKind;
 use tidelog_toolkit::verdict::listeners::{self, Listeners};
-use tidelog_toolkit::verdict::{self, Figures, HealthFinding, Severity, counted, unavailable};
+use tidelog_toolkit::verdict::{self, Figures, HealthFinding, Severity, groups, unavailable};
 
 /// Time that each broker gets for its figures. A broker may itself wait a second for another.
 pub(crate) const BROKER_TIMEOUT: Duration = Duration::from_millis(1500);
-/// A growing lag is a finding from this many records.
-const NOTABLE_LAG: u64 = 1_000;
-/// Maximum number of findings about groups.
-const MAX_GROUP_FINDINGS: usize = 5;
 
 /// The cluster as one user may see it.
 pub(crate) struct Snapshot {
@@ -141,7 +137,7 @@ impl Snapshot {
             .filter_map(move |group| Some((group, group.topics.iter().find(|read| read.topic == topic)?.lag)))
     }
 
-    /// Returns the findings about the cluster, and then those about the groups with the most lag.
+    /// Returns the findings about the cluster, and then those about its groups.
     pub(crate) fn findings(&self) -> Vec<HealthFinding> {
         let mut found = verdict::findings(&self.cluster, &self.figures);
         unavailable::add_names(&mut found, &self.cluster, &self.unavailable);
@@ -153,21 +149,9 @@ impl Snapshot {
         {
             finding.since = finding.broker.and_then(|id| self.down_since_ms.get(&id).copied());
         }
-        let mut groups: Vec<_> = self.groups.iter().collect();
-        groups.sort_by_key(|group| std::cmp::Reverse(lag_of(group)));
-        found.extend(
-            groups
-                .into_iter()
-                .filter_map(group_finding)
-                .take(MAX_GROUP_FINDINGS),
-        );
+        found.extend(groups::findings(&self.groups));
         found
     }
-}
-
-/// Returns a group's lag in all its topics.
-pub(crate) fn lag_of(group: &GroupLoad) -> u64 {
-    group.topics.iter().map(|topic| topic.lag).sum()
 }
 
 async fn ask(admin: &Admin, broker: &BrokerDescription) -> Option<(BrokerLoad, Option<BrokerReport>)> {
@@ -187,77 +171,4 @@ async fn ask(admin: &Admin, broker: &BrokerDescription) -> Option<(BrokerLoad, O
         Some((load, figures))
     };
     tokio::time::timeout(BROKER_TIMEOUT, asking).await.ok().flatten()
-}
-
-fn group_finding(group: &GroupLoad) -> Option<HealthFinding> {
-    let (id, lag) = (&group.group_id, lag_of(group));
-    let finding = if let Some(topic) = group.topics.iter().find(|topic| topic.beyond_end > 0) {
-        HealthFinding::warning(
-            FindingKind::GroupBeyondEnd,
-            format!("Group {id} has committed beyond the end of {}", topic.topic),
-            format!(
-                "In {}, the group will skip new records until the log reaches its committed offset.",
-                counted(topic.beyond_end.into(), "partition")
-            ),
-            "Reset its offsets on the group's page. Either the offsets were copied from another cluster, \
-             or the topic lost records.",
-        )
-    } else if let Some(lossy) = group.topics.iter().find(|topic| topic.lost > 0) {
-        HealthFinding::warning(
-            FindingKind::GroupLostRecords,
-            format!("Group {id} has missed records"),
-            format!(
-                "Topic {} deleted {} before the group read them.",
-                lossy.topic,
-                counted(lossy.lost, "record")
-            ),
-            "Increase the topic's retention, or consume faster. Delete the group if it is no longer used.",
-        )
-    } else {
-        let since = group.grows_since_ms.filter(|_| lag >= NOTABLE_LAG)?;
-        let action = match group.members {
-            0 => "The group has no members. Start its consumers, or delete the group.",
-            _ => "Find the slow member on the group's page, or start more members.",
-        };
-        let effect = growth(lag, group.growth_per_second);
-        HealthFinding {
-            since: Some(since),
-            ..HealthFinding::warning(
-                FindingKind::GroupFallsBehind,
-                format!("The lag of {id} is growing"),
-                effect,
-                action,
-            )
-        }
-    };
-    Some(HealthFinding {
-        group: Some(id.clone()),
-        ..finding
-    })
-}
-
-fn growth(lag: u64, per_second: f64) -> String {
-    let lag = counted(lag, "record");
-    if per_second < 1.0 {
-        format!("It is {lag} behind, and the lag is growing slowly.")
-    } else {
-        format!("It is {lag} behind, and the lag is growing by {per_second:.0} per second.")
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn slow_growth_is_not_rounded_up() {
-        assert_eq!(
-            growth(1_000, 0.03),
-            "It is 1,000 records behind, and the lag is growing slowly."
-        );
-        assert_eq!(
-            growth(1_000, 120.2),
-            "It is 1,000 records behind, and the lag is growing by 120 per second."
-        );
-    }
 }

@@ -10,7 +10,7 @@ use tidelog_types::{GroupId, TopicName, UserName};
 
 use crate::consumer_protocol;
 use crate::ids::{InstanceId, MemberId, RequestId};
-use crate::record::{ClassicMember, ClassicValue, GROUP_BYTES, GroupValue};
+use crate::record::{AssignedIds, ClassicMember, ClassicValue, GROUP_BYTES, GroupValue};
 use crate::state::{Group, GroupPhase, State};
 
 /// The classic groups of a coordinator, indexed by their next deadline.
@@ -107,6 +107,8 @@ pub(crate) struct ClassicGroup {
     pub(crate) protocol: Option<Arc<str>>,
     pub(crate) leader: Option<MemberId>,
     pub(crate) members: BTreeMap<MemberId, Member>,
+    /// The topics of the last assignment.
+    pub(crate) topic_ids: Arc<AssignedIds>,
     /// Deadline for `SyncGroup`. Members that miss it are removed.
     pub(crate) sync_deadline: Duration,
     /// Member ids that were issued to clients that have not joined with them yet, with the ids'
@@ -215,6 +217,7 @@ impl ClassicGroup {
             protocol: classic.protocol.clone(),
             leader: classic.leader.clone(),
             members,
+            topic_ids: Arc::clone(&classic.topic_ids),
             sync_deadline: Duration::ZERO,
             pending_ids: BTreeMap::new(),
             not_before: Duration::ZERO,
@@ -233,6 +236,7 @@ impl ClassicGroup {
             protocol: self.protocol.clone(),
             leader: self.leader.clone(),
             members: members.collect(),
+            topic_ids: Arc::clone(&self.topic_ids),
         }
     }
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidelog_types::{
-    GroupId, LeaderEpoch, Marker, Offset, PartitionIndex, ProducerId, Refusal, TopicId, TopicIdPartition,
-    TopicName, TransactionNumber, UserName,
+    GroupId, LeaderEpoch, Marker, Offset, PartitionIndex, ProducerId, Refusal, SkipReason, TopicId,
+    TopicIdPartition, TopicName, TransactionNumber, UserName,
 };
 
 use crate::classic::ClassicGroup;
@@ -98,6 +98,19 @@ pub enum Command {
         instance_id: Option<InstanceId>,
         offsets: Vec<OffsetToCommit>,
     },
+    /// Like `Commit`, but by an operator's tool. The records that it passes count as skipped.
+    Reset {
+        request: RequestId,
+        group: GroupId,
+        offsets: Vec<OffsetToCommit>,
+    },
+    /// Stores what the broker has learned from the partitions' leaders. The reply is `Deleted`.
+    Observe {
+        request: RequestId,
+        group: GroupId,
+        /// At most [`MAX_OFFSETS_PER_COMMIT`](crate::limits::MAX_OFFSETS_PER_COMMIT).
+        observations: Vec<Observation>,
+    },
     /// Like `Commit`, but the offsets count only once a transaction commits.
     CommitPending {
         request: RequestId,
@@ -128,6 +141,8 @@ pub enum Command {
     Assign { group: GroupId },
     /// Topics used by the group have changed. Generated internally.
     TopicsChanged { group: GroupId },
+    /// The group's records of its topics may be out of date. Generated internally.
+    TopicsUsed { group: GroupId },
     /// A topic in which the group has offsets was restored.
     TopicRestored { group: GroupId },
     /// Some of the group's offsets have expired. Generated internally.
@@ -146,6 +161,19 @@ impl Command {
             None => self,
         }
     }
+}
+
+/// A fact about a group that only a partition's leader can know.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Observation {
+    /// A member that got no offset for this partition began at this one.
+    Began(TopicIdPartition, Offset),
+    /// The log starts at this offset, for this reason. A lower position is raised to it.
+    LogStart(TopicIdPartition, Offset, SkipReason),
+    /// A member has jumped over this many offsets of a topic, and committed behind them.
+    Jumped(TopicName, SkipReason, u64),
+    /// This topic was deleted with this many unread records.
+    TopicDeleted(TopicName, TopicId, u64),
 }
 
 /// Request to join a group, or to resume a session after a broken stream. A join has epoch 0. A
@@ -376,6 +404,8 @@ pub struct Decision {
     pub(crate) marker: Option<Marker>,
     /// Set if the command is refused for this limit.
     pub(crate) shortage: Option<SharedLimit>,
+    /// Set if this group loses offsets to make room for others.
+    pub(crate) evicted: Option<GroupId>,
 }
 
 impl Decision {
@@ -440,7 +470,7 @@ pub enum Reply {
     Committed(Result<Vec<CommitFailure>, Refusal>),
     /// Result of a polling member's join or heartbeat.
     Polled(Result<PollResponse, Refusal>),
-    /// Result of deleting a group, removing a member or ending a transaction.
+    /// Result of deleting a group, removing a member, ending a transaction or storing observations.
     Deleted(Result<(), Refusal>),
     /// Result of a classic group request.
     Classic(Result<ClassicResponse, Refusal>),

@@ -18,8 +18,9 @@ pub struct GroupConfig {
     /// Term of a lease. It is also the time that a member with a lease has to reconnect after its
     /// connection broke. All brokers must have the same.
     pub lease: Duration,
-    /// Time that offsets are kept after their group became empty.
-    pub offsets_retention: Duration,
+    /// Time that offsets are kept after their group became empty. With `None` they stay until the
+    /// coordinator needs their memory.
+    pub offsets_retention: Option<Duration>,
     /// Maximum number of members per group.
     pub max_members: usize,
     /// Maximum memory of a coordinator's groups, in bytes.
@@ -52,8 +53,8 @@ impl GroupConfig {
 
 impl GroupConfig {
     pub(crate) fn expiry_interval(&self) -> Duration {
-        self.offsets_retention
-            .clamp(Duration::from_secs(1), EXPIRY_CHECK_INTERVAL)
+        let retention = self.offsets_retention.unwrap_or(EXPIRY_CHECK_INTERVAL);
+        retention.clamp(Duration::from_secs(1), EXPIRY_CHECK_INTERVAL)
     }
 }
 
@@ -63,7 +64,7 @@ impl Default for GroupConfig {
             heartbeat_interval: Duration::from_secs(5),
             session_timeout: Duration::from_secs(45),
             lease: lease::TERM,
-            offsets_retention: Duration::from_hours(7 * 24),
+            offsets_retention: None,
             max_members: MAX_MEMBERS_PER_GROUP,
             max_bytes: COORDINATOR_BYTES,
             initial_rebalance_delay: Duration::from_secs(3),

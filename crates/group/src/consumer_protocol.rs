@@ -1,6 +1,6 @@
 //! Parses the metadata that Kafka consumers exchange in classic groups. The coordinator does not
-//! use it to assign partitions, only to show which member owns which partitions, and to keep
-//! offsets of subscribed topics from being deleted.
+//! use it to assign partitions, only to know which topics the group reads, and which member owns
+//! which partitions.
 
 use std::collections::BTreeSet;
 
@@ -8,20 +8,35 @@ use tidelog_types::{PartitionIndex, TopicIdPartition, TopicName};
 
 use crate::topics::Topics;
 
+/// The protocol type of groups whose metadata has this format.
+pub(crate) const PROTOCOL_TYPE: &str = "consumer";
+
 /// Parses Kafka's `ConsumerProtocolAssignment`: a version, then the name and partition numbers of
 /// each topic. `None` if the input is truncated.
-pub(crate) fn partitions(mut rest: &[u8], topics: &Topics) -> Option<BTreeSet<TopicIdPartition>> {
+pub(crate) fn partitions(rest: &[u8], topics: &Topics) -> Option<BTreeSet<TopicIdPartition>> {
     let mut found = BTreeSet::new();
+    for (name, indexes) in assigned(rest)? {
+        if let Some(topic_id) = topics.get(&name).map(|topic| topic.id) {
+            found.extend(
+                indexes
+                    .into_iter()
+                    .map(|partition| TopicIdPartition { topic_id, partition }),
+            );
+        }
+    }
+    Some(found)
+}
+
+/// Like [`partitions`], but returns the names, whether their topics exist or not.
+pub(crate) fn assigned(mut rest: &[u8]) -> Option<Vec<(TopicName, Vec<PartitionIndex>)>> {
+    let mut found = Vec::new();
     take::<2>(&mut rest)?;
     for _ in 0..i32::from_be_bytes(take(&mut rest)?) {
-        let topic = name(&mut rest)?.parse().ok().and_then(|name| topics.get(&name));
+        let (topic, mut indexes) = (name(&mut rest)?.parse().ok(), Vec::new());
         for _ in 0..i32::from_be_bytes(take(&mut rest)?) {
-            let partition = u32::from_be_bytes(take(&mut rest)?);
-            found.extend(topic.map(|topic| TopicIdPartition {
-                topic_id: topic.id,
-                partition: PartitionIndex(partition),
-            }));
+            indexes.push(PartitionIndex(u32::from_be_bytes(take(&mut rest)?)));
         }
+        found.extend(topic.map(|topic| (topic, indexes)));
     }
     Some(found)
 }

@@ -27,28 +27,24 @@ use std::time::Duration;
 use tidelog_cluster::holdings::Holdings;
 use tidelog_coordinator::{Machine, NotServed, Now, RefusalOutcome};
 use tidelog_types::mutant::{self, Mutant};
-use tidelog_types::{GroupId, Offset, Refusal, TopicId, TopicIdPartition, TopicPartition};
+use tidelog_types::{GroupId, Offset, Refusal};
 
 use crate::assignment_delay::AssignmentDelay;
-use crate::assignor::AssignorName;
 use crate::classic::{ClassicGroup, ClassicGroups};
 use crate::command::{Command, Decision, Effect, Reply};
 use crate::config::GroupConfig;
-use crate::consumer_protocol;
 use crate::creators;
 use crate::decide::{self, Context, Markers};
-use crate::errors;
-use crate::ids::{GroupEpoch, MemberEpoch, MemberId, Partitions, RequestId};
+use crate::ids::{MemberEpoch, RequestId};
 use crate::keys::Key;
-use crate::limits::{MARKER_MEMORY, NEW_PARTITION_MARGIN_MS, RETRY_AFTER, max_groups};
+use crate::limits::{EVICTION_PAUSE, MARKER_MEMORY, RETRY_AFTER, USE_RENEWAL_MS, max_groups};
 use crate::member_change::MembershipChange;
 use crate::membership;
-use crate::record::{ClassicValue, CommittedOffset, MemberValue, Record};
+use crate::record::Record;
 use crate::refusals;
 use crate::sessions::{SessionChange, Sessions};
 use crate::shares::SharedLimit;
-use crate::state::{Group, GroupPhase, State};
-use crate::subscription::Subscription;
+use crate::state::{Group, State};
 use crate::topics::Topics;
 
 const MAX_UNTAKEN_CHANGES: usize = 1000;
@@ -60,17 +56,18 @@ const MAX_UNTAKEN_CHANGES: usize = 1000;
 #[derive(Debug)]
 pub struct Coordinator {
     config: GroupConfig,
-    topics: Arc<Topics>,
-    latest: State,
-    committed: State,
+    pub(crate) topics: Arc<Topics>,
+    pub(crate) latest: State,
+    pub(crate) committed: State,
     pending: VecDeque<PendingDecision>,
     end: Offset,
     high_watermark: Offset,
-    sessions: Sessions,
-    classic: ClassicGroups,
+    pub(crate) sessions: Sessions,
+    pub(crate) classic: ClassicGroups,
     upkeep: Upkeep,
     /// The changes that the driver has not taken yet.
     membership: Vec<MembershipChange>,
+    evicted: Vec<GroupId>,
     markers: Markers,
     run: u64,
     last_write: Option<Duration>,
@@ -95,7 +92,11 @@ struct Upkeep {
     restored: BTreeSet<GroupId>,
     /// The groups whose assignment had no memory to grow. The next check assigns them again.
     withheld: BTreeSet<GroupId>,
-    to_expire: BTreeSet<GroupId>,
+    /// The groups whose records of their topics may be out of date.
+    used: BTreeSet<GroupId>,
+    to_expire: BTreeSet<(i64, GroupId)>,
+    /// The time of the next search for groups to evict, once a creator is short of room.
+    next_eviction: Option<Duration>,
     next_check: Duration,
 }
 
@@ -115,6 +116,7 @@ impl Coordinator {
             classic: ClassicGroups::default(),
             upkeep: Upkeep::default(),
             membership: Vec::new(),
+            evicted: Vec::new(),
             markers: Markers::new(),
             run: 0,
             last_write: None,
@@ -139,15 +141,24 @@ impl Coordinator {
         std::mem::take(&mut self.membership)
     }
 
+    /// Returns the groups that have lost offsets for lack of room since the last call.
+    pub fn take_evicted(&mut self) -> Vec<GroupId> {
+        std::mem::take(&mut self.evicted)
+    }
+
     /// Updates the topics. [`Self::due`] later returns the commands for the affected groups.
     pub fn set_topics(&mut self, topics: Arc<Topics>) {
         let before = std::mem::replace(&mut self.topics, topics);
+        if self.topics.has_positions && !before.has_positions {
+            self.review_all();
+        }
         let concerned = &mut self.upkeep.topics_changed;
         for name in self.topics.changed_since(&before) {
             concerned.extend(self.latest.subscribers(name));
             if let Some(topic) = self.topics.get(name).filter(|topic| before.is_deleted(topic.id)) {
-                let groups = self.latest.groups_with_offsets_in(topic.id);
-                self.upkeep.restored.extend(groups.cloned());
+                let groups = || self.latest.groups_with_offsets_in(topic.id).cloned();
+                self.upkeep.restored.extend(groups());
+                self.upkeep.used.extend(groups());
             }
         }
         for topic in self.topics.dropped_since(&before) {
@@ -190,189 +201,46 @@ impl Coordinator {
         &self.topics
     }
 
-    /// Returns a group's committed offsets for `partitions`, or for all partitions if `partitions`
-    /// is `None`. If `member` is given, its epoch is checked in the same way as for a commit.
-    ///
-    /// A request for a partition of a deleted topic is refused. If the response showed no committed
-    /// offset, the member could start at the wrong position once the topic is restored.
-    pub fn offsets(
-        &self,
-        group: &GroupId,
-        member: Option<&(MemberId, MemberEpoch)>,
-        partitions: Option<&[TopicIdPartition]>,
-    ) -> Result<Vec<NamedOffset>, Refusal> {
-        if let Some(member) = member {
-            let requested = || partitions.unwrap_or_default().to_vec();
-            let member = decide::effective_epoch(&self.committed, &self.sessions, group, member, requested);
-            decide::check_committer(&self.committed, &self.classic, group, Some(&member), None)?;
-        }
-        let named = |partition: &TopicIdPartition, offset: &CommittedOffset| {
-            let topic = self.topics.name(partition.topic_id)?.clone();
-            Some(NamedOffset {
-                partition: TopicPartition {
-                    topic,
-                    partition: partition.partition,
-                },
-                topic_id: partition.topic_id,
-                committed: offset.clone(),
-            })
-        };
-        let is_deleted = |p: &&TopicIdPartition| {
-            let exists = self.topics.name(p.topic_id).is_some();
-            !exists && self.topics.keeps_offset(**p)
-        };
-        if let Some(deleted) = partitions.unwrap_or_default().iter().find(is_deleted) {
-            return Err(errors::deleted_topic(deleted));
-        }
-        Ok(match partitions {
-            None => self
-                .committed
-                .offsets(group)
-                .filter_map(|(p, offset)| named(p, offset))
-                .collect(),
-            Some(wanted) => wanted
-                .iter()
-                .filter_map(|p| named(p, self.committed.offset(group, *p)?))
-                .collect(),
-        })
+    /// True if the group's records of its topics are about to be brought up to date.
+    pub(crate) fn is_renewing(&self, group: &GroupId) -> bool {
+        self.upkeep.used.contains(group)
     }
 
-    /// Returns the subset of `partitions` that the group must read from the log start, regardless
-    /// of its reset policy. A partition qualifies if it has no committed offset, and was added to
-    /// its topic after (or shortly before) the group was created. Without this rule, a consumer
-    /// that resets to the end would skip records produced before it discovered the partition
-    /// (KAFKA-12261).
-    pub fn newer_than(&self, group: &GroupId, partitions: &[TopicIdPartition]) -> BTreeSet<TopicIdPartition> {
-        let Some(known) = self.committed.group(group) else {
-            return BTreeSet::new();
-        };
-        let created_ms = known.value().created_ms;
-        let is_newer = |partition: &&TopicIdPartition| {
-            let added = self.topics.added_ms(**partition);
-            added.is_some_and(|added| added.saturating_add(NEW_PARTITION_MARGIN_MS) > created_ms)
-                && self.committed.offset(group, **partition).is_none()
-        };
-        partitions.iter().filter(is_newer).copied().collect()
+    /// Returns the groups that have something to expire, by the time of their last use.
+    fn expired_groups(&self, now: Now) -> BTreeSet<(i64, GroupId)> {
+        let known = self.latest.groups().map(|(id, _)| id);
+        let known = known.chain(self.latest.groups_with_offsets());
+        let expired =
+            known.filter_map(|id| Some((decide::expired_since(self.context(now), id)?, id.clone())));
+        expired.collect()
     }
 
-    /// Returns the partitions that members of the group own, and that have no committed offset.
-    pub fn uncommitted(&self, id: &GroupId) -> Vec<TopicPartition> {
-        let Some(group) = self.committed.group(id) else {
-            return Vec::new();
-        };
-        let mut owned: BTreeSet<_> = group.owned().collect();
-        if let Some(classic) = self.classic.with_members(id) {
-            for (_, assignment) in classic.value().members.values() {
-                owned.extend(consumer_protocol::partitions(assignment, &self.topics).unwrap_or_default());
+    /// Has every group's topics looked at.
+    fn review_all(&mut self) {
+        let all = || self.latest.groups().map(|(id, _)| id.clone());
+        self.upkeep.topics_changed.extend(all());
+        self.upkeep.used.extend(all());
+    }
+
+    /// True if a record that was just applied outdates its group's records of its topics.
+    fn changes_use(&self, record: &Record) -> bool {
+        match record {
+            Record::Target { value, .. } => value.is_some(),
+            Record::Classic { .. } => true,
+            Record::Group { value, .. } => value.is_some_and(|value| value.empty_since_ms.is_some()),
+            Record::Offset {
+                group,
+                partition,
+                value: Some(offset),
+            } if !offset.is_observed => {
+                let name = self.topics.name(partition.topic_id);
+                let used = name.and_then(|name| self.latest.topic_use(group, name));
+                used.is_none_or(|used| {
+                    !used.has_committed || offset.committed_ms - used.used_ms > USE_RENEWAL_MS
+                })
             }
+            _ => false,
         }
-        // The leader of a classic group may assign partitions that do not exist.
-        owned.retain(|owned| {
-            owned.partition.0 < self.topics.partition_count(owned.topic_id)
-                && self.committed.offset(id, *owned).is_none()
-        });
-        let named = |owned: TopicIdPartition| {
-            Some(TopicPartition {
-                topic: self.topics.name(owned.topic_id)?.clone(),
-                partition: owned.partition,
-            })
-        };
-        owned.into_iter().filter_map(named).collect()
-    }
-
-    /// Returns up to `max` groups with ids greater than `after`, in id order.
-    pub fn list(&self, after: Option<&GroupId>, max: usize) -> Vec<GroupSummary> {
-        self.committed
-            .groups_after(after)
-            .take(max)
-            .map(|(id, group)| {
-                let classic = self.classic.with_members(id);
-                GroupSummary {
-                    group: id.clone(),
-                    phase: classic.map_or_else(|| group.phase(), |classic| classic.phase()),
-                    member_count: classic
-                        .map_or_else(|| group.member_count(), |classic| classic.member_count()),
-                    protocol_type: classic
-                        .map(|classic| Arc::clone(&classic.protocol_type))
-                        .or_else(|| group.protocol_type()),
-                }
-            })
-            .collect()
-    }
-
-    /// Describes a group. Fails with GROUP_ID_NOT_FOUND if it does not exist.
-    pub fn describe(&self, id: &GroupId) -> Result<GroupDescription, Refusal> {
-        let group = self
-            .committed
-            .group(id)
-            .ok_or_else(|| errors::group_not_found(id))?;
-        let member = |(member, value): (&MemberId, &Arc<MemberValue>)| {
-            let current = group.current(member);
-            MemberDescription {
-                member: member.clone(),
-                value: Arc::clone(value),
-                epoch: current.epoch,
-                owned: Arc::new(current.assigned.union(&current.revoking).copied().collect()),
-                target: group.target(member),
-            }
-        };
-        // Prefer the in-memory state, because joins and leaves since the last assignment are not in
-        // the log yet.
-        let live = self.classic.with_members(id);
-        let classic = live
-            .map(|live| Arc::new(live.value()))
-            .or_else(|| group.classic().cloned());
-        Ok(GroupDescription {
-            phase: live.map_or_else(|| group.phase(), |live| live.phase()),
-            protocol_type: live
-                .map(|live| Arc::clone(&live.protocol_type))
-                .or_else(|| group.protocol_type()),
-            epoch: group.value().epoch,
-            assignor: group.value().assignor,
-            members: match &classic {
-                Some(classic) => self.classic_members(classic),
-                None => group.members().map(member).collect(),
-            },
-            classic,
-            offsets: self.offsets(id, None, None)?,
-        })
-    }
-
-    /// Describes the members of a classic group, with the partitions that the leader assigned to
-    /// them.
-    fn classic_members(&self, classic: &ClassicValue) -> Vec<MemberDescription> {
-        let members = classic.members.iter().map(|(id, (member, assignment))| {
-            let owned = consumer_protocol::partitions(assignment, &self.topics);
-            let owned: Partitions = Arc::new(owned.unwrap_or_default());
-            let metadata = MemberValue {
-                instance_id: member.instance_id.clone(),
-                subscription: Subscription::restored(BTreeSet::new(), None, AssignorName::default()),
-                client_id: member.client_id.clone(),
-                client_host: member.client_host.clone(),
-                max_poll_interval: member.rebalance_timeout,
-                uses_lease: false,
-            };
-            MemberDescription {
-                member: id.clone(),
-                value: Arc::new(metadata),
-                epoch: MemberEpoch::at(GroupEpoch(classic.generation)),
-                target: Arc::clone(&owned),
-                owned,
-            }
-        });
-        members.collect()
-    }
-
-    fn expired_groups(&self, now: Now) -> BTreeSet<GroupId> {
-        let known = self
-            .latest
-            .groups()
-            .map(|(id, _)| id)
-            .chain(self.latest.groups_with_offsets());
-        known
-            .filter(|id| decide::has_anything_expired(self.context(now), id))
-            .cloned()
-            .collect()
     }
 
     fn context(&self, now: Now) -> Context<'_> {
@@ -413,9 +281,9 @@ impl Machine for Coordinator {
                 let restored = ClassicGroup::restored(group.value(), classic, now.monotonic);
                 self.classic.put(id, Arc::new(restored));
             }
-            self.upkeep.topics_changed.insert(id.clone());
             self.upkeep.assignments.note(id, group.value().is_assignment_due);
         }
+        self.review_all();
         self.upkeep
             .topics_changed
             .extend(self.latest.groups_with_offsets().cloned());
@@ -474,12 +342,24 @@ impl Machine for Coordinator {
         }
         self.membership.extend(decision.membership);
         self.membership.truncate(MAX_UNTAKEN_CHANGES);
+        self.evicted.extend(decision.evicted);
+        self.evicted.truncate(MAX_UNTAKEN_CHANGES);
         for record in &decision.records {
             self.latest.replay(record);
+            if self.topics.has_positions && self.changes_use(record) {
+                self.upkeep.used.insert(record.group().clone());
+            }
             if let Record::Group { group, value } = record {
                 let is_due = value.is_some_and(|value| value.is_assignment_due);
                 self.upkeep.assignments.note(group, is_due);
             }
+        }
+        let written = decision.records.last().map(Record::group);
+        if self.upkeep.next_eviction.is_none()
+            && (decision.shortage.is_some()
+                || written.is_some_and(|id| decide::is_crowded(self.context(now), id)))
+        {
+            self.upkeep.next_eviction = Some(now.monotonic + EVICTION_PAUSE);
         }
         if let Some(group) = decision.group {
             if let Some(classic) = decision.classic {
@@ -556,10 +436,14 @@ impl Machine for Coordinator {
         if let Some(group) = self.upkeep.assignments.due(now.monotonic) {
             return Some(Command::Assign { group });
         }
-        if now.monotonic >= self.upkeep.topics_not_before
-            && let Some(group) = self.upkeep.topics_changed.first()
-        {
-            return Some(Command::TopicsChanged { group: group.clone() });
+        if now.monotonic >= self.upkeep.topics_not_before {
+            // A use must be written before the offsets of a purged topic go.
+            if let Some(group) = self.upkeep.used.pop_first() {
+                return Some(Command::TopicsUsed { group });
+            }
+            if let Some(group) = self.upkeep.topics_changed.first() {
+                return Some(Command::TopicsChanged { group: group.clone() });
+            }
         }
         if let Some(group) = self.upkeep.restored.pop_first() {
             return Some(Command::TopicRestored { group });
@@ -568,13 +452,25 @@ impl Machine for Coordinator {
             self.upkeep.next_check = now.monotonic + self.config.expiry_interval();
             self.upkeep.to_expire = self.expired_groups(now);
             self.upkeep.topics_changed.append(&mut self.upkeep.withheld);
+            for (id, group) in self.latest.groups().filter(|(_, group)| group.member_count() > 0) {
+                self.upkeep.used.insert(id.clone());
+                self.upkeep
+                    .topics_changed
+                    .extend(group.classic().map(|_| id.clone()));
+            }
             self.markers
                 .retain(|_, (_, at)| now.monotonic < *at + MARKER_MEMORY);
         }
-        self.upkeep
-            .to_expire
-            .pop_first()
-            .map(|group| Command::ExpireOffsets { group })
+        if self
+            .upkeep
+            .next_eviction
+            .take_if(|at| *at <= now.monotonic)
+            .is_some()
+        {
+            self.upkeep.to_expire = self.expired_groups(now);
+        }
+        let expired = self.upkeep.to_expire.pop_first();
+        expired.map(|(_, group)| Command::ExpireOffsets { group })
     }
 
     fn took(&mut self, elapsed: Duration, now: Now) {
@@ -594,13 +490,18 @@ impl Machine for Coordinator {
             Command::ClassicDue { group } => self.classic.postpone(group, until),
             Command::Assign { group } => self.upkeep.assignments.postpone(group, until),
             Command::TopicsChanged { .. } => self.upkeep.topics_not_before = until,
+            Command::TopicsUsed { group } => {
+                self.upkeep.used.insert(group.clone());
+                self.upkeep.topics_not_before = until;
+            }
             // Offset expiry is retried at the next periodic check.
             _ => {}
         }
     }
 
     fn next_deadline(&self) -> Duration {
-        let topics = (!self.upkeep.topics_changed.is_empty()).then_some(self.upkeep.topics_not_before);
+        let has_topics = !self.upkeep.topics_changed.is_empty() || !self.upkeep.used.is_empty();
+        let topics = has_topics.then_some(self.upkeep.topics_not_before);
         let check = if self.upkeep.to_expire.is_empty() && self.upkeep.restored.is_empty() {
             self.upkeep.next_check
         } else {
@@ -608,21 +509,29 @@ impl Machine for Coordinator {
         };
         let assignment = self.upkeep.assignments.next_deadline();
         let classic = self.classic.next_deadline();
-        [self.sessions.next_deadline(), classic, assignment, topics]
-            .into_iter()
-            .flatten()
-            .fold(check, Duration::min)
+        [
+            self.sessions.next_deadline(),
+            classic,
+            assignment,
+            topics,
+            self.upkeep.next_eviction,
+        ]
+        .into_iter()
+        .flatten()
+        .fold(check, Duration::min)
     }
 
     fn refused(command: &Command, error: Refusal) -> RefusalOutcome<Self> {
         let stream = match command {
             Command::By { command, .. } => return Self::refused(command, error),
             Command::Commit { request, .. }
+            | Command::Reset { request, .. }
             | Command::CommitPending { request, .. }
             | Command::DeleteOffsets { request, .. } => {
                 return reply(*request, Reply::Committed(Err(error)));
             }
             Command::Delete { request, .. }
+            | Command::Observe { request, .. }
             | Command::EndTransaction { request, .. }
             | Command::Remove { request, .. } => {
                 return reply(*request, Reply::Deleted(Err(error)));
@@ -643,6 +552,7 @@ impl Machine for Coordinator {
             | Command::ClassicDue { .. }
             | Command::Assign { .. }
             | Command::TopicsChanged { .. }
+            | Command::TopicsUsed { .. }
             | Command::TopicRestored { .. }
             | Command::ExpireOffsets { .. } => {
                 return RefusalOutcome {
@@ -689,57 +599,4 @@ fn reply(request: RequestId, reply: Reply) -> RefusalOutcome<Coordinator> {
         effects: vec![Effect::Reply { request, reply }],
         then: None,
     }
-}
-
-/// Summary of a group, for listings.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct GroupSummary {
-    pub group: GroupId,
-    /// The group's state in Kafka's terms.
-    pub phase: GroupPhase,
-    pub member_count: usize,
-    /// Protocol type of a classic group, such as "consumer". Empty for a group that never had
-    /// members.
-    pub protocol_type: Option<Arc<str>>,
-}
-
-/// Full description of a group.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct GroupDescription {
-    /// The group's state in Kafka's terms.
-    pub phase: GroupPhase,
-    /// The group epoch, which counts target assignments.
-    pub epoch: GroupEpoch,
-    /// The assignor in use.
-    pub assignor: AssignorName,
-    /// See [`GroupSummary::protocol_type`].
-    pub protocol_type: Option<Arc<str>>,
-    /// Set for a classic group. Such a group has no members that use the KIP-848 protocol.
-    pub classic: Option<Arc<ClassicValue>>,
-    /// The members, sorted by id.
-    pub members: Vec<MemberDescription>,
-    /// All committed offsets, sorted by partition.
-    pub offsets: Vec<NamedOffset>,
-}
-
-/// A committed offset, with the topic's current name and its unique id.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct NamedOffset {
-    pub partition: TopicPartition,
-    pub topic_id: TopicId,
-    pub committed: CommittedOffset,
-}
-
-/// Full description of a member.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct MemberDescription {
-    pub member: MemberId,
-    /// The metadata that the member sent.
-    pub value: Arc<MemberValue>,
-    /// The epoch that the member has reconciled to.
-    pub epoch: MemberEpoch,
-    /// The owned partitions, including those still being revoked.
-    pub owned: Partitions,
-    /// The target assignment.
-    pub target: Partitions,
 }

@@ -26,6 +26,7 @@ pub(crate) fn charge(
         | Command::PollJoin { .. }
         | Command::Classic { .. }
         | Command::Commit { .. }
+        | Command::Reset { .. }
         | Command::CommitPending { .. }
             if has_shares =>
         {

@@ -145,6 +145,11 @@ pub(crate) fn invalid_request(message: String) -> Refusal {
     Refusal::new(ErrorCode::InvalidRequest, message)
 }
 
+pub(crate) fn replaced_topic(topic: &TopicName) -> Refusal {
+    let message = format!("topic {topic} was deleted and created again after these records were read");
+    Refusal::new(ErrorCode::IllegalGeneration, message).with_advice("abort the transaction")
+}
+
 #[cfg(test)]
 mod tests {
     use tidelog_types::advice::HasAdvice;

@@ -17,6 +17,8 @@ pub(crate) enum Interest {
     AnyName,
     /// The group has a committed offset in this topic.
     Offset(TopicId),
+    /// The group has a record of its use of this name.
+    Use(TopicName),
 }
 
 /// Counts each group's members and offsets by interest. The group `None` only begins a range.

@@ -1,6 +1,6 @@
 //! Ordered keys of the state, and the latest records for each key.
 
-use tidelog_types::{GroupId, TopicIdPartition};
+use tidelog_types::{GroupId, TopicIdPartition, TopicName};
 
 use crate::ids::MemberId;
 use crate::pending::Place;
@@ -22,6 +22,7 @@ enum Part {
     Member(MemberId),
     Offset(TopicIdPartition),
     Pending(Place),
+    Topic(TopicName),
 }
 
 impl State {
@@ -48,19 +49,29 @@ impl State {
         let member = match part {
             Part::Whole => self.member_after(group, None),
             Part::Member(member) => self.member_after(group, Some(member)),
-            Part::Offset(_) | Part::Pending(_) => None,
+            Part::Offset(_) | Part::Pending(_) | Part::Topic(_) => None,
         };
         let offset = || match part {
             Part::Offset(partition) => self.offset_after(group, Some(partition)),
             Part::Whole | Part::Member(_) => self.offset_after(group, None),
-            Part::Pending(_) => None,
+            Part::Pending(_) | Part::Topic(_) => None,
         };
         let pending = || match part {
             Part::Pending(place) => self.pending().place_after(group, Some(*place)),
+            Part::Topic(_) => None,
             _ => self.pending().place_after(group, None),
+        };
+        let topic = || {
+            let after = if let Part::Topic(name) = part {
+                Some(name)
+            } else {
+                None
+            };
+            next(self.uses_by_group().get(group)?, after).cloned()
         };
         let part = member.map(Part::Member).or_else(|| offset().map(Part::Offset));
         let part = part.or_else(|| pending().map(Part::Pending));
+        let part = part.or_else(|| topic().map(Part::Topic));
         part.map(|part| Key {
             group: group.clone(),
             part,
@@ -72,11 +83,16 @@ impl State {
         let known = next(self.groups_by_id(), group);
         let with_offsets = next(self.offsets_by_group(), group);
         let with_pending = self.pending().group_after(group);
-        let group = [known, with_offsets, with_pending]
-            .into_iter()
-            .flatten()
-            .min()?
-            .clone();
+        let group = [
+            known,
+            with_offsets,
+            with_pending,
+            next(self.uses_by_group(), group),
+        ]
+        .into_iter()
+        .flatten()
+        .min()?
+        .clone();
         Some(Key {
             group,
             part: Part::Whole,
@@ -119,6 +135,11 @@ impl State {
                 producer,
                 value: self.pending().get(group, (partition, producer)).cloned(),
             }),
+            Part::Topic(topic) => records.push(Record::Topic {
+                group: group.clone(),
+                topic: topic.clone(),
+                value: self.topic_use(group, topic).cloned(),
+            }),
             Part::Offset(partition) => {
                 let offset = self.offset(group, *partition).cloned();
                 records.extend(offset.map(|value| Record::Offset {
@@ -145,10 +166,8 @@ mod tests {
             partition: p(1, partition),
             value: Some(CommittedOffset {
                 offset: tidelog_types::Offset(7),
-                is_beginning: false,
-                leader_epoch: None,
-                metadata: String::new(),
                 committed_ms: 1,
+                ..CommittedOffset::default()
             }),
         }
     }

@@ -26,12 +26,17 @@
 //!
 //! - [`coordinator`]: the two states, the effects that wait for the high watermark, and the entry
 //!   points
+//! - `reads`, `description`: the queries of the replicated state, and their results
 //! - [`state`], [`record`]: the replicated state, and the records that it is replayed from
 //! - `keys`: the state as the latest record of each key
 //! - [`command`]: inputs and outputs
 //! - [`decide`]: one file per kind of command
 //! - `classic`: groups of Kafka's older protocol, whose members assign partitions themselves
 //! - `consumer_protocol`: the metadata that Kafka consumers exchange in classic groups
+//! - [`positions`]: where a group goes on in each partition, committed or not
+//! - [`starts`], [`beginnings`]: how leaders see where members begin
+//! - [`holds`]: the default retention's wait for groups
+//! - [`progress`]: a group's age, rate and losses, from round to round
 //! - [`assignor`]: partition assignors
 //! - [`polled`]: members that poll for their assignment, as Kafka's clients do
 //! - `assignment_delay`: scheduling of target computations
@@ -44,6 +49,7 @@
 
 mod assignment_delay;
 pub mod assignor;
+pub mod beginnings;
 mod classic;
 pub mod command;
 pub mod config;
@@ -51,7 +57,9 @@ mod consumer_protocol;
 pub mod coordinator;
 mod creators;
 pub mod decide;
+mod description;
 mod errors;
+pub mod holds;
 pub mod ids;
 mod interests;
 mod keys;
@@ -60,10 +68,14 @@ mod member_change;
 mod membership;
 pub mod pending;
 pub mod polled;
+pub mod positions;
+pub mod progress;
+mod reads;
 pub mod record;
 mod refusals;
 pub mod sessions;
 mod shares;
+pub mod starts;
 pub mod state;
 pub mod subscription;
 pub mod topics;
@@ -74,19 +86,20 @@ mod tests;
 pub use assignor::AssignorName;
 pub use command::{
     ClassicAssignment, ClassicGeneration, ClassicJoin, ClassicLeaver, ClassicRequest, ClassicResponse,
-    ClassicSync, Command, CommitFailure, Decision, Effect, Join, MemberMetadata, OffsetPermit,
+    ClassicSync, Command, CommitFailure, Decision, Effect, Join, MemberMetadata, Observation, OffsetPermit,
     OffsetToCommit, Poll, PollResponse, Reply,
 };
 pub use config::GroupConfig;
-pub use coordinator::{Coordinator, GroupDescription, GroupSummary, MemberDescription, NamedOffset};
+pub use coordinator::Coordinator;
+pub use description::{GroupDescription, GroupSummary, MemberDescription, NamedOffset};
 pub use ids::{
     AssignmentVersion, GroupEpoch, InstanceId, InvalidId, MemberEpoch, MemberId, Partitions, RequestId,
     StreamId,
 };
 pub use member_change::{Departure, MembershipChange};
 pub use record::{
-    ClassicMember, ClassicProtocol, ClassicValue, CommittedOffset, CurrentAssignment, GroupValue,
-    MemberValue, PendingOffset, Record,
+    AssignedIds, ClassicMember, ClassicProtocol, ClassicValue, CommittedOffset, CurrentAssignment,
+    GroupValue, MemberValue, PendingOffset, Record, TopicUse,
 };
 pub use shares::SharedLimit;
 pub use state::{Group, GroupPhase, State};

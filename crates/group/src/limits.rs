@@ -51,6 +51,16 @@ pub const MARKER_MEMORY: Duration = Duration::from_mins(5);
 /// between brokers, in milliseconds. A group that is created at most this long after a partition
 /// was added still reads that partition from the start.
 pub const NEW_PARTITION_MARGIN_MS: i64 = 60_000;
+/// Time for which a topic or partition counts as new, in milliseconds. Kafka's clients look for new
+/// ones every five minutes.
+pub const YOUNG_MS: u64 = 10 * 60 * 1000;
+/// A group's last use of a topic is written again once it is this old, in milliseconds.
+pub const USE_RENEWAL_MS: i64 = 60 * 60 * 1000;
+/// Time without use after which a group may be deleted, if its creator needs the room or it has
+/// never committed.
+pub const EVICTABLE_AFTER: Duration = Duration::from_hours(7 * 24);
+/// Minimum time between two searches for groups to evict.
+pub const EVICTION_PAUSE: Duration = Duration::from_secs(10);
 /// The pause between two target assignments of a group grows by this much for each member.
 pub const PAUSE_PER_MEMBER: Duration = Duration::from_millis(10);
 /// A target assignment that takes longer than this to compute counts as slow, and delays the next

@@ -9,7 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidelog_types::{
-    GroupId, LeaderEpoch, Offset, ProducerId, TopicIdPartition, TransactionNumber, UserName,
+    GroupId, LeaderEpoch, Offset, ProducerId, Skipped, TopicId, TopicIdPartition, TopicName,
+    TransactionNumber, UserName,
 };
 
 use crate::ids::{GroupEpoch, InstanceId, MemberEpoch, MemberId, Partitions};
@@ -21,6 +22,9 @@ pub(crate) const GROUP_BYTES: usize = 3072;
 const MEMBER_BYTES: usize = 2048;
 const TARGET_BYTES: usize = 40;
 const OWNED_BYTES: usize = 170;
+pub(crate) const OFFSET_BYTES: usize = 300;
+/// Memory of a topic's name in a record and in the index.
+const NAME_BYTES: usize = 200;
 /// Memory of one assigned partition.
 pub(crate) const PARTITION_BYTES: usize = TARGET_BYTES + OWNED_BYTES;
 
@@ -75,6 +79,12 @@ pub enum Record {
         /// `None` once the transaction has ended, or a later commit has replaced the offset.
         value: Option<PendingOffset>,
     },
+    /// The group's use of a topic's name. Written from feature level 7 on.
+    Topic {
+        group: GroupId,
+        topic: TopicName,
+        value: Option<Arc<TopicUse>>,
+    },
 }
 
 impl Record {
@@ -88,7 +98,8 @@ impl Record {
             | Self::Current { group, .. }
             | Self::Classic { group, .. }
             | Self::Offset { group, .. }
-            | Self::Pending { group, .. } => group,
+            | Self::Pending { group, .. }
+            | Self::Topic { group, .. } => group,
         }
     }
 
@@ -113,6 +124,7 @@ impl Record {
             Self::Classic { value, .. } => value.as_ref().map_or(0, |value| value.size_bytes()),
             Self::Offset { value, .. } => value.as_ref().map_or(0, |value| value.metadata.len()),
             Self::Pending { value, .. } => value.as_ref().map_or(0, |value| value.offset.metadata.len()),
+            Self::Topic { topic, .. } => RECORD_OVERHEAD_BYTES + topic.as_str().len(),
         };
         RECORD_OVERHEAD_BYTES + self.group().as_str().len() + value
     }
@@ -120,7 +132,6 @@ impl Record {
     /// Estimates the memory that a coordinator needs for the record, in bytes. It has two states,
     /// whose trees are about half full.
     pub(crate) fn memory_bytes(&self) -> usize {
-        const OFFSET_BYTES: usize = 300;
         let offset = |value: &CommittedOffset| OFFSET_BYTES + 2 * value.metadata.len();
         match self {
             Self::Group { value: Some(_), .. } => GROUP_BYTES,
@@ -142,6 +153,11 @@ impl Record {
             Self::Pending {
                 value: Some(value), ..
             } => offset(&value.offset),
+            Self::Topic {
+                topic,
+                value: Some(_),
+                ..
+            } => OFFSET_BYTES + NAME_BYTES + topic.as_str().len(),
             _ => 0,
         }
     }
@@ -207,7 +223,12 @@ pub struct ClassicValue {
     pub leader: Option<MemberId>,
     /// Each member with its assignment, in the format of the selected protocol.
     pub members: BTreeMap<MemberId, (Arc<ClassicMember>, Arc<[u8]>)>,
+    pub topic_ids: Arc<AssignedIds>,
 }
+
+/// The id that each name in a classic assignment had when it was made, or `None` if that topic was
+/// deleted. The members know only the names.
+pub type AssignedIds = BTreeMap<TopicName, Option<TopicId>>;
 
 /// The metadata that a member of a classic group sent.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -254,7 +275,8 @@ impl ClassicValue {
         let members = self.members.values();
         members
             .map(|(member, assignment)| member.memory_bytes(assignment))
-            .sum()
+            .sum::<usize>()
+            + NAME_BYTES * self.topic_ids.len()
     }
 
     fn size_bytes(&self) -> usize {
@@ -262,12 +284,36 @@ impl ClassicValue {
         let members = self.members.values().map(|(member, assignment)| {
             MEMBER_OVERHEAD_BYTES + bytes_of(&member.protocols) + assignment.len()
         });
-        members.sum()
+        let names = self.topic_ids.keys().map(|name| name.as_str().len() + 24);
+        members.chain(names).sum()
     }
 }
 
-/// A group's committed position in a partition.
+/// A group's use of a topic's name. It outlasts the topic, so that the group reads the next topic
+/// of that name from its start. Times are in milliseconds since 1970.
 #[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TopicUse {
+    /// The topic that had the name when the group came to it.
+    pub topic_id: TopicId,
+    /// Number of that topic's partitions that are older than the group's use. In these, the group
+    /// begins where its clients choose.
+    pub older_partitions: u32,
+    /// True if members were assigned the topic. A consumer that assigns its own partitions may
+    /// want only some.
+    pub is_subscribed: bool,
+    /// True if the group has committed, in this topic or another.
+    pub has_committed: bool,
+    /// The last commit or subscription. It may be up to two hours behind.
+    pub used_ms: i64,
+    pub skipped: Skipped,
+    /// The last skip that no user had asked for.
+    pub lost_ms: Option<i64>,
+    /// The last deleted topic whose unread records were counted, and their number.
+    pub deleted: Option<(TopicId, u64)>,
+}
+
+/// A group's committed position in a partition.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct CommittedOffset {
     /// The next offset to read.
     pub offset: Offset,
@@ -281,6 +327,17 @@ pub struct CommittedOffset {
     pub metadata: String,
     /// Commit time in milliseconds since 1970.
     pub committed_ms: i64,
+    /// True if no client has committed this offset: a member was seen to begin there.
+    pub is_observed: bool,
+    /// The time of the first commit of this offset, if it was repeated since.
+    pub moved_ms: Option<i64>,
+}
+
+impl CommittedOffset {
+    /// Returns the time at which the offset last changed. Java's client repeats unchanged commits.
+    pub fn moved_ms(&self) -> i64 {
+        self.moved_ms.unwrap_or(self.committed_ms)
+    }
 }
 
 /// An offset that counts once its transaction commits.

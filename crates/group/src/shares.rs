@@ -66,6 +66,12 @@ impl Shares {
         self.bytes.change(creator, before, after);
     }
 
+    /// True if a creator has taken four fifths of the groups or the memory that it can get.
+    pub(crate) fn is_crowded(&self, (groups, bytes): (usize, usize), creator: Option<&UserName>) -> bool {
+        self.groups.room(groups, creator) <= self.groups.held(creator) / 4
+            || self.bytes.memory_room(bytes, creator, true) <= self.bytes.held(creator) / 4
+    }
+
     /// Refuses a new group beyond the user's share.
     pub(crate) fn check_count(&self, capacity: usize, user: &UserName) -> Result<(), (SharedLimit, Refusal)> {
         if self.groups.room(capacity, Some(user)) > 0 {

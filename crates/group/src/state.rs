@@ -4,12 +4,14 @@ use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
-use tidelog_types::{GroupId, TopicId, TopicIdPartition, TopicName};
+use tidelog_types::{GroupId, PartitionIndex, TopicId, TopicIdPartition, TopicName};
 
 use crate::ids::{InstanceId, MemberEpoch, MemberId, Partitions};
 use crate::interests::{Interest, Interests};
 use crate::pending::PendingOffsets;
-use crate::record::{ClassicValue, CommittedOffset, CurrentAssignment, GroupValue, MemberValue, Record};
+use crate::record::{
+    ClassicValue, CommittedOffset, CurrentAssignment, GroupValue, MemberValue, Record, TopicUse,
+};
 use crate::shares::Shares;
 
 /// All groups and committed offsets of a coordinator.
@@ -19,6 +21,7 @@ pub struct State {
     /// Stored separately from the groups, so that a decision about members copies no offsets.
     offsets: BTreeMap<GroupId, BTreeMap<TopicIdPartition, CommittedOffset>>,
     pending: PendingOffsets,
+    uses: BTreeMap<GroupId, BTreeMap<TopicName, Arc<TopicUse>>>,
     shares: Shares,
     interests: Interests,
 }
@@ -62,6 +65,7 @@ impl State {
                 producer,
                 value,
             } => set(value, self.pending.get(group, (*partition, *producer))),
+            Record::Topic { group, topic, value } => set(value, self.topic_use(group, topic)),
         };
         look_up().map_or(0, |()| stored.memory_bytes())
     }
@@ -82,6 +86,11 @@ impl State {
 
     pub(crate) fn groups_with_offsets_in(&self, topic: TopicId) -> impl Iterator<Item = &GroupId> {
         self.interests.groups(Interest::Offset(topic))
+    }
+
+    /// Returns the groups that have a record of their use of this name.
+    pub(crate) fn users_of(&self, name: &TopicName) -> impl Iterator<Item = &GroupId> {
+        self.interests.groups(Interest::Use(name.clone()))
     }
 
     /// Updates the interests for a record that is about to be stored.
@@ -106,6 +115,18 @@ impl State {
                         .count(group, Interest::Offset(partition.topic_id), change);
                 }
             }
+            Record::Topic { group, topic, value } => {
+                let change = i32::from(value.is_some()) - i32::from(self.topic_use(group, topic).is_some());
+                self.interests.count(group, Interest::Use(topic.clone()), change);
+            }
+            Record::Classic { group, value } => {
+                let old = self.groups.get(group).and_then(Group::classic);
+                for (classic, change) in [(old, -1), (value.as_ref(), 1)] {
+                    for name in classic.iter().flat_map(|classic| classic.topic_ids.keys()) {
+                        self.interests.count(group, Interest::Name(name.clone()), change);
+                    }
+                }
+            }
             _ => {}
         }
     }
@@ -117,7 +138,10 @@ impl State {
             value,
         } = record
         {
-            return self.replay_offset(group, *partition, value.as_ref());
+            return put_nested(&mut self.offsets, group, partition, value.as_ref());
+        }
+        if let Record::Topic { group, topic, value } = record {
+            return put_nested(&mut self.uses, group, topic, value.as_ref());
         }
         if let Record::Pending {
             group,
@@ -172,9 +196,19 @@ impl State {
         self.offsets.get(group).into_iter().flatten()
     }
 
-    /// Number of partitions for which a group has a committed offset.
-    pub fn offset_count(&self, group: &GroupId) -> usize {
-        self.offsets.get(group).map_or(0, BTreeMap::len)
+    /// Returns a group's offsets in one topic.
+    pub(crate) fn offsets_in(
+        &self,
+        group: &GroupId,
+        topic_id: TopicId,
+    ) -> impl Iterator<Item = &CommittedOffset> {
+        let at = |index| TopicIdPartition {
+            topic_id,
+            partition: PartitionIndex(index),
+        };
+        let (first, last) = (at(0), at(u32::MAX));
+        let of_group = self.offsets.get(group).into_iter();
+        of_group.flat_map(move |offsets| offsets.range(first..=last).map(|(_, offset)| offset))
     }
 
     /// Returns a group's committed offset for a partition.
@@ -192,28 +226,24 @@ impl State {
         self.offsets.keys()
     }
 
-    fn replay_offset(
-        &mut self,
-        group: &GroupId,
-        partition: TopicIdPartition,
-        value: Option<&CommittedOffset>,
-    ) {
-        match value {
-            Some(value) => {
-                self.offsets
-                    .entry(group.clone())
-                    .or_default()
-                    .insert(partition, value.clone());
-            }
-            None => {
-                if let Some(offsets) = self.offsets.get_mut(group) {
-                    offsets.remove(&partition);
-                    if offsets.is_empty() {
-                        self.offsets.remove(group);
-                    }
-                }
-            }
-        }
+    /// Returns a group's use of a topic's name.
+    pub fn topic_use(&self, group: &GroupId, name: &TopicName) -> Option<&Arc<TopicUse>> {
+        self.uses.get(group)?.get(name)
+    }
+
+    /// Returns a group's uses of topics, in name order.
+    pub fn topic_uses(&self, group: &GroupId) -> impl Iterator<Item = (&TopicName, &Arc<TopicUse>)> {
+        self.uses.get(group).into_iter().flatten()
+    }
+
+    pub(crate) const fn uses_by_group(&self) -> &BTreeMap<GroupId, BTreeMap<TopicName, Arc<TopicUse>>> {
+        &self.uses
+    }
+
+    /// True if a client has committed for the group, even if that topic is gone.
+    pub fn has_committed(&self, group: &GroupId) -> bool {
+        self.topic_uses(group).any(|(_, used)| used.has_committed)
+            || self.offsets(group).any(|(_, offset)| !offset.is_observed)
     }
 }
 
@@ -270,7 +300,10 @@ impl Group {
             Record::Target { member, value, .. } => put(&mut self.targets, member, value.clone()),
             Record::Current { member, value, .. } => self.replay_current(member, value.clone()),
             Record::Classic { value, .. } => self.classic.clone_from(value),
-            Record::Creator { .. } | Record::Offset { .. } | Record::Pending { .. } => {}
+            Record::Creator { .. }
+            | Record::Offset { .. }
+            | Record::Pending { .. }
+            | Record::Topic { .. } => {}
         }
     }
 
@@ -382,9 +415,9 @@ impl Group {
         self.owners.get(&partition)
     }
 
-    /// Returns the partitions that have an [owner](Self::owner).
-    pub(crate) fn owned(&self) -> impl Iterator<Item = TopicIdPartition> {
-        self.owners.keys().copied()
+    /// Returns the partitions in the members' target assignments.
+    pub(crate) fn targeted(&self) -> impl Iterator<Item = TopicIdPartition> {
+        self.targets.values().flat_map(|target| target.iter().copied())
     }
 
     /// Returns the protocol type of a classic group, such as "consumer". Returns an empty string
@@ -456,6 +489,23 @@ impl Group {
 pub(crate) fn next<'a, K: Ord, V>(map: &'a BTreeMap<K, V>, after: Option<&K>) -> Option<&'a K> {
     let from = after.map_or(Unbounded, Excluded);
     map.range::<K, _>((from, Unbounded)).next().map(|(key, _)| key)
+}
+
+fn put_nested<K: Ord + Clone, V: Clone>(
+    groups: &mut BTreeMap<GroupId, BTreeMap<K, V>>,
+    group: &GroupId,
+    key: &K,
+    value: Option<&V>,
+) {
+    if let Some(value) = value {
+        let of_group = groups.entry(group.clone()).or_default();
+        of_group.insert(key.clone(), value.clone());
+    } else if let Some(of_group) = groups.get_mut(group) {
+        of_group.remove(key);
+        if of_group.is_empty() {
+            groups.remove(group);
+        }
+    }
 }
 
 fn put<V>(map: &mut BTreeMap<MemberId, V>, member: &MemberId, value: Option<V>) {

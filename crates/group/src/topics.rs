@@ -5,8 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use tidelog_cluster::maps::{OrdMap, differing_keys};
 use tidelog_cluster::{ClusterImage, TopicImage, level};
 use tidelog_types::{
-    ErrorCode, PartitionIndex, Refusal, TopicId, TopicIdPartition, TopicName, check_topic_id,
+    ErrorCode, LeaderEpoch, PartitionIndex, Refusal, TopicId, TopicIdPartition, TopicName, check_topic_id,
 };
+
+use crate::limits::YOUNG_MS;
 
 /// The properties of a topic that an assignment needs.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -25,6 +27,10 @@ pub struct Topics {
     /// Creation time of each partition that was added to an existing topic, in milliseconds since
     /// 1970.
     added: OrdMap<TopicIdPartition, i64>,
+    /// The leader epoch in which a topic began, unless that is 0.
+    pub(crate) first_epochs: OrdMap<TopicId, LeaderEpoch>,
+    /// True from feature level 7 on. Older versions would take an observed beginning for a commit.
+    pub(crate) has_positions: bool,
     /// True from feature level 5 on, which has more groups and limits their memory.
     pub(crate) has_shares: bool,
     /// True from feature level 6 on. Below it, a coordinator's predecessor may have responded to
@@ -67,6 +73,7 @@ impl Topics {
     pub fn update(&mut self, earlier: &ClusterImage, image: &ClusterImage) {
         self.has_shares = image.feature_level >= level::FIFTH;
         self.stores_leases = image.feature_level >= level::SIXTH;
+        self.has_positions = image.feature_level >= level::SEVENTH;
         let changed = image.changed_topics(earlier);
         // A name may have passed to another topic, so all removals come first.
         for id in &changed {
@@ -94,11 +101,15 @@ impl Topics {
             .insert(topic.name.clone(), Topic { id, partition_count });
         self.names.insert(id, topic.name.clone());
         self.added.extend(added_partitions(topic));
+        if topic.configs.first_epoch() > LeaderEpoch(0) {
+            self.first_epochs.insert(id, topic.configs.first_epoch());
+        }
     }
 
     fn remove(&mut self, topic: &TopicImage) {
         self.by_name.remove(&topic.name);
         self.names.remove(&topic.id);
+        self.first_epochs.remove(&topic.id);
         for (partition, _) in added_partitions(topic) {
             self.added.remove(&partition);
         }
@@ -142,6 +153,14 @@ impl Topics {
     /// `None` for a partition that was created together with its topic.
     pub fn added_ms(&self, partition: TopicIdPartition) -> Option<i64> {
         self.added.get(&partition).copied()
+    }
+
+    /// True if a partition was added, or its topic created, in the last ten minutes.
+    pub(crate) fn is_young(&self, partition: TopicIdPartition, now_ms: i64) -> bool {
+        let created_ms = self
+            .added_ms(partition)
+            .or_else(|| partition.topic_id.created_ms());
+        created_ms.is_some_and(|created_ms| now_ms.abs_diff(created_ms) < YOUNG_MS)
     }
 
     /// Resolves a partition by topic name. Fails if it does not exist, or if the topic does not

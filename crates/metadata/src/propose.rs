@@ -315,21 +315,20 @@ impl Metadata {
         applied.await == Ok(true)
     }
 
-    /// Checks, at the leader, that the security metadata has not changed after `authorized_at`.
-    async fn check_authorization(
+    /// Returns the result at the leader, unless the security metadata is known not to have changed
+    /// after `authorized_at`.
+    async fn refuse_if_stale(
         &self,
         authorized_at: MetadataIndex,
         timeout: Duration,
-    ) -> Result<(), LocalProposal> {
+    ) -> Option<LocalProposal> {
         // A new leader may not yet have applied what its predecessor acknowledged.
         let last = self.raft().metrics().borrow().last_log_index.unwrap_or_default();
         if !self.catches_up(MetadataIndex(last), timeout).await {
-            return Err(LocalProposal::NotLeader);
+            return Some(LocalProposal::NotLeader);
         }
-        match self.security_changed_at() {
-            changed if changed > authorized_at => Err(LocalProposal::SecurityChanged(changed)),
-            _ => Ok(()),
-        }
+        let changed = self.security_changed_at();
+        (changed > authorized_at).then_some(LocalProposal::SecurityChanged(changed))
     }
 
     /// Returns a refusal if a command of this size is too large for the log.
@@ -436,7 +435,7 @@ impl Metadata {
         };
         let rest = deadline.saturating_duration_since(Instant::now());
         if let Some(authorized_at) = authorized_at
-            && let Err(stale) = self.check_authorization(authorized_at, rest).await
+            && let Some(stale) = self.refuse_if_stale(authorized_at, rest).await
         {
             if let (LocalProposal::SecurityChanged(_), Some(place)) = (&stale, place) {
                 gate.keep(&bytes.0, place);

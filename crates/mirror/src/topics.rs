@@ -6,6 +6,7 @@ use std::str::FromStr;
 use anyhow::{Result, bail};
 use regex::Regex;
 use tidelog_client::{Admin, Mirror, MirrorChange, MirrorTopic, NewTopic};
+use tidelog_types::setting::topic::{RETENTION_MS, SETTINGS};
 use tidelog_types::{ErrorCode, TopicName};
 
 use crate::source::{Configs, SourceTopic};
@@ -92,6 +93,10 @@ impl Selection {
             .collect();
         // Set explicitly, Kafka's default would let compaction reach the newest records.
         all.retain(|key, value| (key.as_str(), value.as_str()) != ("min.compaction.lag.ms", "0"));
+        // Set explicitly, the default of both systems would no longer wait for groups.
+        if matches!(source.get(RETENTION_MS), Some((value, false)) if value == default_retention()) {
+            all.remove(RETENTION_MS);
+        }
         // Kafka keeps a topic without any policy for ever.
         if source
             .get("cleanup.policy")
@@ -117,6 +122,10 @@ impl Selection {
         }
         all
     }
+}
+
+fn default_retention() -> &'static str {
+    SETTINGS.initial_of(RETENTION_MS)
 }
 
 pub(crate) fn is_copied(key: &str) -> bool {
@@ -168,8 +177,14 @@ pub(crate) async fn follow(
     let has_grown = count > copy.partitions && alter(MirrorChange::Grow(copy.topic_id, count)).await?;
     if let Some(configs) = configs {
         let own = admin.describe_topic(name.as_str()).await?.configs;
-        let others = configs.iter().filter(|(key, value)| own.get(*key) != Some(value));
-        let others: Vec<_> = others.map(|(key, value)| (key.clone(), value.clone())).collect();
+        let mut others = configs.clone();
+        if own.contains_key(RETENTION_MS) {
+            let retention = others.entry(RETENTION_MS.to_owned());
+            retention.or_insert_with(|| default_retention().to_owned());
+        }
+        let others: Vec<_> = (others.into_iter())
+            .filter(|(key, value)| own.get(key) != Some(value))
+            .collect();
         if !others.is_empty() {
             alter(MirrorChange::Configure(copy.topic_id, others)).await?;
         }
@@ -180,6 +195,24 @@ pub(crate) async fn follow(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn retention_that_is_the_default_of_both_systems_stays_unset() {
+        let selection = Selection {
+            topics: whole_name(".*").unwrap(),
+            groups: whole_name(".*").unwrap(),
+            configs: Vec::new(),
+            accepts_missed_tombstones: false,
+        };
+        let copied = |value: &str, is_own| {
+            let source = [(RETENTION_MS.to_owned(), (value.to_owned(), is_own))];
+            let mut configs = selection.configs(&"t".parse().unwrap(), &source.into());
+            configs.remove(RETENTION_MS)
+        };
+        assert_eq!(copied("604800000", false), None);
+        assert_eq!(copied("604800000", true).as_deref(), Some("604800000"));
+        assert_eq!(copied("3600000", false).as_deref(), Some("3600000"));
+    }
 
     #[test]
     fn copy_keeps_as_many_bytes_as_kafka_or_as_the_operator_chooses() {

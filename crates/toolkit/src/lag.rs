@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use serde::Serialize;
-use tidelog_client::{Admin, GroupDescription, OffsetAt, PartitionOffset, TopicPartition};
+use tidelog_client::{
+    Admin, GroupDescription, GroupLoad, OffsetAt, PartitionOffset, Skipped, TopicLag, TopicPartition,
+};
 use tidelog_types::GroupLag;
 
 /// Timeout for looking up one partition.
@@ -89,13 +91,95 @@ pub fn progress(group: &GroupDescription, readable: &BTreeMap<TopicPartition, Ra
     partitions_of(group).into_iter().map(of).collect()
 }
 
-/// Returns the sorted list of partitions that have a committed offset or are assigned to a member
-/// of the group.
+/// Returns the sorted list of the partitions that a group reads.
 pub fn partitions_of(group: &GroupDescription) -> Vec<TopicPartition> {
     let committed = group.offsets.iter().map(|offset| &offset.partition);
     let owned = group.members.iter().flat_map(|member| &member.assigned);
-    let mut all: Vec<TopicPartition> = committed.chain(owned).cloned().collect();
+    let mut all: Vec<TopicPartition> = committed
+        .chain(owned)
+        .chain(&group.uncommitted)
+        .cloned()
+        .collect();
     all.sort_unstable();
     all.dedup();
     all
+}
+
+/// Adds up lags. The sum is unknown if it would be 0 while a part is unknown.
+pub fn sum(lags: impl IntoIterator<Item = Option<u64>>) -> Option<u64> {
+    let add =
+        |(sum, is_whole): (u64, bool), lag: Option<u64>| (sum + lag.unwrap_or(0), is_whole && lag.is_some());
+    let (sum, is_whole) = lags.into_iter().fold((0, true), add);
+    (sum > 0 || is_whole).then_some(sum)
+}
+
+/// Returns a group's lag in the partitions whose leader responded.
+pub fn lag_of(group: &GroupLoad) -> u64 {
+    group.topics.iter().map(|topic| topic.lag).sum()
+}
+
+/// Like [`lag_of`], but `None` in place of a 0 that leaves partitions out.
+pub fn known_lag_of(group: &GroupLoad) -> Option<u64> {
+    let is_whole = group
+        .topics
+        .iter()
+        .all(|topic| topic.progress.unknown_partitions == 0);
+    sum([Some(lag_of(group)), is_whole.then_some(0)])
+}
+
+/// Lists the counts with their reasons, such as `40 (trim), 2 (reset)`.
+pub fn skips_text(skipped: &Skipped) -> Option<String> {
+    let counts = skipped
+        .counts()
+        .map(|(reason, count)| format!("{count} ({})", reason.name()));
+    Some(counts.collect::<Vec<_>>().join(", ")).filter(|text| !text.is_empty())
+}
+
+/// A group's progress in one topic, as JSON. Times are in milliseconds since 1970.
+#[derive(Debug, Clone, PartialEq, Serialize)]
+pub struct TopicFigures {
+    pub topic: String,
+    /// The append time of the oldest uncommitted record. The next three describe that record too.
+    pub oldest_appended: Option<i64>,
+    pub oldest_timestamp: Option<i64>,
+    pub oldest_partition: Option<u32>,
+    pub oldest_member: Option<String>,
+    pub last_progress: Option<i64>,
+    pub records_per_second: Option<f64>,
+    pub stuck: bool,
+    /// Records that are deleted, and that the group has not passed yet.
+    pub lost: u64,
+    pub skipped: BTreeMap<String, u64>,
+}
+
+impl From<&TopicLag> for TopicFigures {
+    fn from(topic: &TopicLag) -> Self {
+        let (progress, oldest) = (&topic.progress, topic.progress.oldest.as_ref());
+        Self {
+            topic: topic.topic.clone(),
+            oldest_appended: oldest.map(|oldest| oldest.appended_ms),
+            oldest_timestamp: oldest.and_then(|oldest| oldest.timestamp_ms),
+            oldest_partition: oldest.map(|oldest| oldest.partition),
+            oldest_member: oldest.and_then(|oldest| oldest.member.clone()),
+            last_progress: progress.moved_ms,
+            records_per_second: progress
+                .records_per_second
+                .map(|rate| (rate * 10.0).round() / 10.0),
+            stuck: progress.is_stuck,
+            lost: topic.lost,
+            skipped: progress.skipped.by_name(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sum_with_an_unknown_part_is_never_zero() {
+        assert_eq!(sum([Some(0), None]), None);
+        assert_eq!(sum([Some(3), None]), Some(3));
+        assert_eq!(sum([Some(0), Some(0)]), Some(0));
+    }
 }

@@ -148,6 +148,6 @@ fn commits_in(group: &GroupDescription, topic: &TopicName) -> Option<Commits> {
     let commits: Commits = commits
         .map(|commit| (commit.partition.partition, commit.offset))
         .collect();
-    let mut owned = group.members.iter().flat_map(|member| &member.assigned);
-    (!commits.is_empty() || owned.any(|partition| partition.topic == *topic)).then_some(commits)
+    let mut uncommitted = group.uncommitted.iter();
+    (!commits.is_empty() || uncommitted.any(|partition| partition.topic == *topic)).then_some(commits)
 }

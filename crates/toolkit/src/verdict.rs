@@ -2,6 +2,7 @@
 //! these findings. A broker's own troubles and reasons are those of its `/readyz`.
 
 pub mod bucket;
+pub mod groups;
 pub mod listeners;
 pub mod queues;
 pub mod sick;

@@ -96,6 +96,19 @@ uuid_id! {
     /// A topic's id. A topic that is deleted and recreated with the same name gets a new id.
     TopicId
 }
+
+impl TopicId {
+    /// Returns a new id that has its creation time in it, as a UUID of version 7.
+    pub fn created_at(now_ms: i64, random: [u8; 10]) -> Self {
+        Self(uuid::Builder::from_unix_timestamp_millis(now_ms.max(0).unsigned_abs(), &random).into_uuid())
+    }
+
+    /// Returns the creation time in milliseconds since 1970, if the id has it.
+    pub fn created_ms(self) -> Option<i64> {
+        (self.0.get_version_num() == 7).then(|| (self.0.as_u128() >> 80) as i64)
+    }
+}
+
 uuid_id! {
     /// A queue's id. A queue that is deleted and recreated with the same name gets a new id.
     QueueId

@@ -2,6 +2,8 @@
 
 use std::ops::{AddAssign, Range};
 
+use crate::skips::Skipped;
+
 /// A group's lag in one partition, or the sum over several.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct GroupLag {
@@ -37,6 +39,55 @@ impl AddAssign for GroupLag {
         self.lost += other.lost;
         self.beyond_end += other.beyond_end;
     }
+}
+
+/// The progress of a group in one topic. Times are in milliseconds since 1970.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct TopicProgress {
+    /// Partitions whose lag is unknown, because their leader did not respond.
+    pub unknown_partitions: u32,
+    /// The oldest record that the group has not committed. `None` if there is none, or if its age
+    /// is not known yet.
+    pub oldest: Option<OldestRecord>,
+    /// The last time at which a commit changed an offset.
+    pub moved_ms: Option<i64>,
+    /// The rate of committed records over the last minute. `None` until it has been measured.
+    pub records_per_second: Option<f64>,
+    /// The records that the group has missed.
+    pub skipped: Skipped,
+    /// The last time at which the group missed records that no user had given up.
+    pub lost_ms: Option<i64>,
+    /// True if the group runs, and its oldest record is over 15 minutes old and gets no younger.
+    pub is_stuck: bool,
+    /// Set if retention may soon delete records that the group has not read.
+    pub risk: Option<RetentionRisk>,
+}
+
+/// The oldest record of a topic that a group has not committed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct OldestRecord {
+    /// The index of its partition.
+    pub partition: u32,
+    /// The latest time at which it can have been appended.
+    pub appended_ms: i64,
+    /// The timestamp of its batch, which the producer sets. `None` if it is in the bucket.
+    pub timestamp_ms: Option<i64>,
+    /// The member that owns the partition.
+    pub member: Option<String>,
+}
+
+/// The way in which retention threatens a group's unread records.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RetentionRisk {
+    /// Only the group's hold keeps them, or soon will.
+    Held {
+        /// The end of the hold, unless the group uses the topic again or a disk fills up first.
+        until_ms: i64,
+    },
+    /// The group has not used the topic for so long that it holds nothing.
+    Unused,
+    /// They are near a limit that a user has set, which waits for no group.
+    NearLimit,
 }
 
 #[cfg(test)]

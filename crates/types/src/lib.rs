@@ -25,7 +25,7 @@
 //! - [`operation`], [`AclHost`]: the operations and hosts in access rules
 //! - [`Network`]: the unit of limits per client address
 //! - [`HindranceKind`]: the reasons why a queue is held up
-//! - [`GroupLag`]: the rule for a consumer group's lag
+//! - [`GroupLag`], [`TopicProgress`], [`Skipped`]: a consumer group's lag, progress and losses
 //! - [`lease`]: the time for which a group's member may hand out records
 //! - [`message_id()`]: the id by which a record counts as a duplicate
 //! - [`limits`]: limits shared by several crates
@@ -69,6 +69,7 @@ pub mod schema;
 pub mod setting;
 pub mod shell;
 pub mod sickness;
+mod skips;
 pub mod space;
 mod topic_id_check;
 pub mod transaction;
@@ -88,7 +89,7 @@ pub use ids::{
     BrokerId, ClusterId, DirectoryId, LocalPartition, PartitionIndex, ProducerId, QueueId, SchemaGuid,
     TopicId, TopicIdPartition, TopicPartition,
 };
-pub use lag::GroupLag;
+pub use lag::{GroupLag, OldestRecord, RetentionRisk, TopicProgress};
 pub use limit_use::{LimitHolder, LimitUse};
 pub use log_state::{
     EpochEntry, LogInterval, LogIntervals, LogTail, PartitionLog, ProducerState, RememberedBatch,
@@ -112,6 +113,7 @@ pub use schema::{
     Compatibility, CompatibilityPolicy, RecordPart, SchemaFormat, SchemaId, SchemaMode, SchemaReference,
     SchemaSettings, SchemaValidation, SchemaVersion, Subject,
 };
+pub use skips::{SkipReason, Skipped};
 pub use topic_id_check::check_topic_id;
 pub use transaction::{Abort, Isolation, Marker, ProducerIdentity, TransactionOutcome, TransactionTrace};
 pub use trouble::{Trouble, TroubleKind};

@@ -118,7 +118,13 @@ impl Member {
     }
 
     async fn pack(&self, host: &impl Logs, cut: CutId, orders: Vec<Order>) -> Result<Reply, RoundError> {
-        let (mut marks, mut others) = (Vec::new(), BTreeMap::new());
+        let (mut marks, mut others, image) = (Vec::new(), BTreeMap::new(), host.image());
+        let first_epoch = |id: TopicIdPartition| {
+            let topic = image
+                .topic(id.topic_id)
+                .or_else(|| image.deleted_topic(id.topic_id));
+            topic.map_or(LeaderEpoch(0), |topic| topic.configs.first_epoch())
+        };
         let since = {
             let state = self.during(cut)?;
             for Order {
@@ -132,7 +138,7 @@ impl Member {
                         marks.push((partition, *mark, previous));
                     }
                     // Its first leader had not begun at the cut, so it was empty.
-                    None if leader_epoch == LeaderEpoch(0) && previous.end == Offset::ZERO => {
+                    None if leader_epoch == first_epoch(partition) && previous.end == Offset::ZERO => {
                         others.insert(partition, Ok(Row::default()));
                     }
                     _ => {

@@ -51,11 +51,12 @@ pub(super) fn page(
 }
 
 fn group(load: GroupLoad) -> v1::GroupLoad {
-    let topics = load.topics.into_iter().map(|(topic, behind)| v1::TopicLag {
+    let topics = load.topics.into_iter().map(|(topic, report)| v1::TopicLag {
         topic: topic.into(),
-        lag: behind.lag,
-        lost: behind.lost,
-        beyond_end: behind.beyond_end,
+        lag: report.lag.lag,
+        lost: report.lag.lost,
+        beyond_end: report.lag.beyond_end,
+        progress: Some(report.progress.into()),
     });
     v1::GroupLoad {
         group_id: load.summary.group.into(),

@@ -74,6 +74,9 @@ pub(super) fn description(
     let members = std::mem::take(&mut description.members);
     let offsets = std::mem::take(&mut description.offsets);
     let mut response = convert::description(group, &description);
+    if last == Last::Nothing {
+        response.uncommitted = convert::by_topic(&description.uncommitted, topics);
+    }
     let members = members
         .iter()
         .filter(|member| Last::Member(member.member.to_string()) > last)

@@ -225,8 +225,8 @@ pub struct GroupTimes {
     pub session: Duration,
     /// Interval between a member's heartbeats.
     pub heartbeat: Duration,
-    /// Retention time of an empty group's offsets.
-    pub offsets_retention: Duration,
+    /// Retention time of an empty group's offsets, if they expire at all.
+    pub offsets_retention: Option<Duration>,
     /// Time that the first members of a Kafka client group wait for more members to join.
     pub initial_rebalance_delay: Duration,
 }

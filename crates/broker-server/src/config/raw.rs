@@ -328,8 +328,8 @@ pub struct Groups {
     pub session_ms: u64,
     /// Interval between a member's heartbeats.
     pub heartbeat_ms: u64,
-    /// Retention time of an empty group's offsets.
-    pub offsets_retention_ms: u64,
+    /// Retention time of an empty group's offsets, or -1 for none.
+    pub offsets_retention_ms: i64,
     /// Kafka's `group.initial.rebalance.delay.ms`.
     pub initial_rebalance_delay_ms: u64,
 }
@@ -339,7 +339,7 @@ impl Default for Groups {
         Self {
             session_ms: 45_000,
             heartbeat_ms: 5_000,
-            offsets_retention_ms: 7 * 24 * 3_600_000,
+            offsets_retention_ms: -1,
             initial_rebalance_delay_ms: 3_000,
         }
     }

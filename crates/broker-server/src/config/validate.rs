@@ -476,10 +476,16 @@ fn groups(raw: &RawConfig) -> Result<GroupTimes, ConfigError> {
         );
         return Err(invalid("groups.session_ms", problem));
     }
+    if times.offsets_retention_ms < -1 {
+        let problem = "must be a number of milliseconds, or -1 to keep offsets".to_owned();
+        return Err(invalid("groups.offsets_retention_ms", problem));
+    }
     Ok(GroupTimes {
         session: Duration::from_millis(times.session_ms),
         heartbeat: Duration::from_millis(times.heartbeat_ms),
-        offsets_retention: Duration::from_millis(times.offsets_retention_ms),
+        offsets_retention: u64::try_from(times.offsets_retention_ms)
+            .ok()
+            .map(Duration::from_millis),
         initial_rebalance_delay: Duration::from_millis(times.initial_rebalance_delay_ms),
     })
 }

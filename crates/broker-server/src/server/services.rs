@@ -16,7 +16,7 @@ use tidelog_broker::service::cluster::ClusterService;
 use tidelog_broker::service::cluster::about::AboutBroker;
 use tidelog_broker::service::connections::ConnectionService;
 use tidelog_broker::service::exchanges::{ExchangeService, ExchangeSettings};
-use tidelog_broker::service::groups::GroupService;
+use tidelog_broker::service::groups::{GroupRounds, GroupService};
 use tidelog_broker::service::load::LoadService;
 use tidelog_broker::service::log::LogService;
 use tidelog_broker::service::log::leaders::Leaders;
@@ -125,11 +125,20 @@ impl Components<'_> {
             Arc::clone(metrics),
         );
         let leaders = Leaders::new(metadata.broker(), log.clone(), others);
+        let rounds = GroupRounds::new(
+            (metadata.clone(), Arc::clone(replicas)),
+            groups.clone(),
+            leaders.clone(),
+            &dispatcher,
+        );
+        let running = Arc::clone(&rounds).run(Arc::clone(&authorizer));
+        self.tasks
+            .spawn(self.stop.clone().run_until_cancelled_owned(running));
         let load = LoadService::new(
             metadata.clone(),
             Arc::clone(replicas),
             groups.clone(),
-            leaders.clone(),
+            Arc::clone(&rounds),
             Arc::clone(metrics),
         );
         let settings = TopicSettings {
@@ -159,7 +168,8 @@ impl Components<'_> {
         self.tasks
             .spawn(Arc::clone(&load).record(queues.clone(), self.stop.clone()));
         let groups = GroupService::new(groups, Arc::new(move || images.image()), self.resources)
-            .with_succession(succession);
+            .with_succession(succession)
+            .with_rounds(rounds);
         let (exchanges, publisher) = self.start_routing(&host, (&log, &queues), &authorizer);
         let services = Services {
             exchanges,

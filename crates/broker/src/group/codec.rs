@@ -10,7 +10,7 @@ use prost::Message as _;
 use thiserror::Error;
 use tidelog_group::{
     CommittedOffset, CurrentAssignment, GroupEpoch, GroupValue, MemberEpoch, MemberId, MemberValue,
-    Partitions, PendingOffset, Record, Subscription,
+    Partitions, PendingOffset, Record, Subscription, TopicUse,
 };
 use tidelog_proto::storage::v1 as stored;
 use tidelog_proto::storage::v1::offsets_key::Kind as Key;
@@ -74,6 +74,10 @@ pub(super) fn encode(record: &Record) -> (Bytes, Option<Bytes>) {
         Record::Classic { value, .. } => (
             Key::Classic(stored::OffsetsGroupKey {}),
             value.as_ref().map(|v| Value::Classic(classic::encode(v))),
+        ),
+        Record::Topic { topic, value, .. } => (
+            Key::Topic(topic.to_string()),
+            value.as_ref().map(|v| Value::Topic(topic_use(v))),
         ),
         Record::Offset { partition, value, .. } => {
             let key = stored::OffsetsPartitionKey {
@@ -184,6 +188,14 @@ fn record(group: GroupId, key: Key, value: Option<Value>) -> Result<Record, Code
             group,
             value: Some(Arc::new(classic::decode(v)?)),
         },
+        (Key::Topic(name), value @ (None | Some(Value::Topic(_)))) => Record::Topic {
+            group,
+            topic: name.parse().map_err(damaged)?,
+            value: match value {
+                Some(Value::Topic(v)) => Some(Arc::new(read_topic_use(v)?)),
+                _ => None,
+            },
+        },
         (Key::Offset(key), value @ (None | Some(Value::Offset(_)))) => Record::Offset {
             group,
             partition: read_partition(&key.topic_id, key.partition)?,
@@ -288,6 +300,8 @@ fn offset(value: &CommittedOffset) -> stored::OffsetsCommit {
         leader_epoch: value.leader_epoch.map(|epoch| epoch.0),
         metadata: value.metadata.clone(),
         committed_ms: value.committed_ms,
+        is_observed: value.is_observed,
+        moved_ms: value.moved_ms,
     }
 }
 
@@ -298,7 +312,38 @@ fn read_offset(value: stored::OffsetsCommit) -> CommittedOffset {
         leader_epoch: value.leader_epoch.map(LeaderEpoch),
         metadata: value.metadata,
         committed_ms: value.committed_ms,
+        is_observed: value.is_observed,
+        moved_ms: value.moved_ms,
     }
+}
+
+fn topic_use(value: &TopicUse) -> stored::OffsetsTopicUse {
+    stored::OffsetsTopicUse {
+        topic_id: Bytes::copy_from_slice(value.topic_id.as_bytes()),
+        older_partitions: value.older_partitions,
+        is_subscribed: value.is_subscribed,
+        has_committed: value.has_committed,
+        used_ms: value.used_ms,
+        skipped: value.skipped.by_name(),
+        lost_ms: value.lost_ms,
+        deleted_topic_id: value.deleted.map(|(id, _)| Bytes::copy_from_slice(id.as_bytes())),
+        deleted_records: value.deleted.map_or(0, |(_, count)| count),
+    }
+}
+
+fn read_topic_use(value: stored::OffsetsTopicUse) -> Result<TopicUse, CodecError> {
+    let id = |bytes: &[u8]| partition_sets::topic_id(bytes).map_err(damaged);
+    let deleted_id = value.deleted_topic_id.as_deref().map(id).transpose()?;
+    Ok(TopicUse {
+        topic_id: id(&value.topic_id)?,
+        older_partitions: value.older_partitions,
+        is_subscribed: value.is_subscribed,
+        has_committed: value.has_committed,
+        used_ms: value.used_ms,
+        skipped: value.skipped.into_iter().collect(),
+        lost_ms: value.lost_ms,
+        deleted: deleted_id.map(|id| (id, value.deleted_records)),
+    })
 }
 
 fn pending(value: &PendingOffset) -> stored::OffsetsPending {

@@ -1,23 +1,32 @@
 //! Sends commands to the group coordinators of this broker.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use tidelog_group::holds::Needs;
+use tidelog_group::progress::GroupPositions;
 use tidelog_group::{
-    Command, Coordinator, Effect, GroupConfig, GroupSummary, Join, Reply, RequestId, StreamId, Topics,
+    Command, Coordinator, Effect, GroupConfig, GroupSummary, Join, Observation, Reply, RequestId, StreamId,
+    Topics, limits,
 };
 use tidelog_types::{
-    ErrorCode, GroupId, Marker, Offset, PartitionIndex, Refusal, TopicId, TopicIdPartition, TopicName,
-    UserName, coordinator_partition,
+    ErrorCode, GroupId, Marker, PartitionIndex, Refusal, TopicId, TopicIdPartition, TopicName, UserName,
+    coordinator_partition,
 };
 use tokio::sync::mpsc;
 
 use super::kind::GroupKind;
 use super::replies::{Receiver, Request};
 use crate::coordinator::{PendingReply, Runtime, ShardHandle, StateLog, part_of_page};
-use crate::metrics::{GroupProgress, GroupStats};
 
 /// Maximum number of events queued for one member's stream.
 const MAX_WAITING_EVENTS: usize = 64;
+/// Number of partitions whose needs a coordinator looks up between two commands.
+const NEEDS_PER_STEP: usize = 16;
+/// Number of positions that a coordinator reads between two commands.
+const POSITIONS_PER_STEP: usize = 2048;
+/// Maximum time that observations wait for replication.
+const OBSERVATION_WAIT: Duration = Duration::from_secs(3);
 
 /// The groups that this broker coordinates. Cheap to clone.
 pub struct Groups<L> {
@@ -166,97 +175,87 @@ impl<L: StateLog> Groups<L> {
         Ok((groups, last))
     }
 
-    /// Returns the first offset of a partition that a group of this coordinator has yet to read.
-    pub async fn first_unread(
+    /// Returns the lowest offsets that this broker's groups have yet to read in each partition, and
+    /// the coordinators that this covers.
+    pub async fn needs(
         &self,
-        coordinator: PartitionIndex,
-        partition: TopicIdPartition,
-    ) -> Result<Offset, Refusal> {
-        let shard = self.runtime.shard(coordinator)?;
-        shard.check()?;
-        let name = self.topics().name(partition.topic_id).cloned();
-        let read = shard.read(move |coordinator| {
-            let state = coordinator.committed();
-            let mut uncommitted = state.groups().flat_map(|(id, _)| coordinator.uncommitted(id));
-            if uncommitted.any(|at| Some(&at.topic) == name.as_ref() && at.partition == partition.partition) {
-                return Offset::ZERO;
+        partitions: &[TopicIdPartition],
+        now_ms: i64,
+    ) -> (Vec<PartitionIndex>, Vec<Needs>) {
+        let (mut covered, mut lowest) = (Vec::new(), vec![Needs::NONE; partitions.len()]);
+        'shards: for (index, shard) in self.runtime.shards() {
+            for (part, lowest) in partitions
+                .chunks(NEEDS_PER_STEP)
+                .zip(lowest.chunks_mut(NEEDS_PER_STEP))
+            {
+                let part = part.to_vec();
+                let read = move |coordinator: &Coordinator| {
+                    part.iter()
+                        .map(|id| coordinator.needs(*id, now_ms))
+                        .collect::<Vec<_>>()
+                };
+                let Ok(needs) = async { shard.check().map(|()| shard.read(read))?.await }.await else {
+                    continue 'shards;
+                };
+                for (lowest, needs) in lowest.iter_mut().zip(needs) {
+                    *lowest = lowest.and(needs);
+                }
             }
-            let offsets = state
-                .groups_with_offsets()
-                .filter_map(|id| Some(state.offset(id, partition)?.offset));
-            offsets.min().unwrap_or(Offset::MAX)
-        });
-        read.await
+            covered.push(index);
+        }
+        (covered, lowest)
     }
 
-    /// True if a group of this coordinator has an offset or a partition of the topic.
+    /// True if a group of this coordinator has an offset in the topic, or subscribes to it.
     pub async fn has_reader(&self, partition: PartitionIndex, topic: TopicId) -> Result<bool, Refusal> {
         let shard = self.runtime.shard(partition)?;
         shard.check()?;
-        let name = self.topics().name(topic).cloned();
-        let read = shard.read(move |coordinator| {
-            let state = coordinator.committed();
-            let has_offset = |id| state.offsets(id).any(|(at, _)| at.topic_id == topic);
-            let owns = |id| {
-                coordinator
-                    .uncommitted(id)
-                    .iter()
-                    .any(|at| Some(&at.topic) == name.as_ref())
-            };
-            state.groups_with_offsets().any(has_offset) || state.groups().any(|(id, _)| owns(id))
-        });
-        read.await
+        shard.read(move |coordinator| coordinator.has_reader(topic)).await
     }
 
-    /// Collects the progress of this broker's groups for metrics. Skips partitions that are not
-    /// loaded yet. Groups with members come first, so that abandoned groups cannot hide them.
-    pub async fn stats(&self) -> GroupStats {
-        let mut stats = GroupStats::default();
-        for has_members in [true, false] {
-            for shard in self.runtime.shards().into_values() {
-                let rest = stats.rest();
-                let read = move |coordinator: &Coordinator| progress(rest, coordinator, has_members);
-                if shard.check().is_ok()
-                    && let Ok(more) = shard.read(read).await
-                {
-                    stats.add(more);
-                }
+    /// Reads the positions of this broker's groups, in steps between which commits go on. Skips the
+    /// coordinators that are not loaded yet.
+    pub async fn positions(&self, now_ms: i64) -> Vec<GroupPositions> {
+        let mut all: Vec<GroupPositions> = Vec::new();
+        for shard in self.runtime.shards().into_values() {
+            let mut after = None;
+            while shard.check().is_ok() {
+                let read = move |coordinator: &Coordinator| {
+                    coordinator.positions_after(after.as_ref(), POSITIONS_PER_STEP, now_ms)
+                };
+                let step = shard.read(read).await.unwrap_or_default();
+                let Some(last) = step.last() else { break };
+                after = Some(last.group.clone());
+                all.extend(step);
             }
         }
-        stats
+        all
+    }
+
+    /// Stores what leaders have seen of a group, and waits until that is replicated.
+    pub async fn observe(&self, group: &GroupId, observations: &[Observation]) -> Result<(), Refusal> {
+        for part in observations.chunks(limits::MAX_OFFSETS_PER_COMMIT) {
+            let command = |request| Command::Observe {
+                request,
+                group: group.clone(),
+                observations: part.to_vec(),
+            };
+            match self
+                .request(group, command)
+                .await?
+                .wait_for(OBSERVATION_WAIT)
+                .await?
+            {
+                Reply::Deleted(result) => result?,
+                other => unreachable!("unexpected reply to observations: {other:?}"),
+            }
+        }
+        Ok(())
     }
 
     fn shard(&self, group: &GroupId) -> Result<ShardHandle<GroupKind>, Refusal> {
         self.runtime.shard(coordinator_partition(group))
     }
-}
-
-/// Adds a coordinator's groups to `stats`. The coordinator handles no commands while this runs, so
-/// a group's offsets are read only if `stats` still has room for them.
-fn progress(mut stats: GroupStats, coordinator: &Coordinator, has_members: bool) -> GroupStats {
-    let state = coordinator.committed();
-    for (id, group) in state
-        .groups()
-        .filter(|(_, group)| (group.member_count() > 0) == has_members)
-    {
-        let uncommitted = coordinator.uncommitted(id);
-        stats.take(state.offset_count(id) + uncommitted.len(), || GroupProgress {
-            uncommitted,
-            group: id.clone(),
-            members: group.member_count(),
-            offsets: coordinator
-                .offsets(id, None, None)
-                .unwrap_or_default()
-                .into_iter()
-                .map(|found| {
-                    let committed = found.committed;
-                    let offset = (!committed.is_beginning).then_some(committed.offset);
-                    (found.partition, offset)
-                })
-                .collect(),
-        });
-    }
-    stats
 }
 
 /// Rewords a shard's error for a list request, where a message about a single group would make no

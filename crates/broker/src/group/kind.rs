@@ -51,6 +51,13 @@ impl Kind for GroupKind {
             .take_membership_changes()
             .iter()
             .for_each(member_log::log);
+        for group in coordinator.take_evicted() {
+            tracing::warn!(
+                %group,
+                "deleted the offsets of a group that was unused for over seven days, because its \
+                 coordinator is nearly full; delete unused groups, or raise broker.memory_budget"
+            );
+        }
     }
 
     fn coordinated_count(coordinator: &Coordinator) -> usize {

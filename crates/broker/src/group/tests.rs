@@ -346,7 +346,11 @@ async fn disconnected_stream_keeps_its_member() {
     let (session, mut events) = rig.join("a").await;
     next(&mut events).await;
     session.send(|stream| Command::Disconnected { stream }).await;
-    let described = rig.groups.read(&rig.group, Coordinator::describe).await.unwrap();
+    let described = rig
+        .groups
+        .read(&rig.group, |groups, id| groups.describe(id, 0))
+        .await
+        .unwrap();
     assert_eq!(described.members.len(), 1);
 }
 
@@ -368,7 +372,7 @@ async fn member_dying_during_push_is_removed_soon() {
     rig.commit("inventory", 5).await.unwrap().unwrap_err();
     session.send(|stream| Command::Broken { stream }).await;
     let removed = async {
-        let describe = || rig.groups.read(&rig.group, Coordinator::describe);
+        let describe = || rig.groups.read(&rig.group, |groups, id| groups.describe(id, 0));
         while describe().await.is_ok_and(|group| !group.members.is_empty()) {
             tokio::task::yield_now().await;
         }

@@ -32,7 +32,7 @@ pub use connections::ConnectionCounts;
 use connections::Connections;
 pub use credentials::expose_credentials;
 pub use durations::Durations;
-pub use groups::{GroupLag, GroupProgress, GroupStats};
+pub use groups::GroupStats;
 pub use logins::LoginMetrics;
 pub use logs::{LogStat, LogStats};
 pub use mirrors::expose_mirrors;

@@ -25,6 +25,7 @@ use parking_lot::{Mutex, RwLock};
 use tidelog_archive::tier::DiskState;
 use tidelog_bucket::Bucket;
 use tidelog_fair::{Pool, Resources};
+use tidelog_group::starts::Starts;
 use tidelog_log::LogStore;
 use tidelog_replica::link::LinkWork;
 use tidelog_replica::{IsrChangeOutcome, IsrProposal, Settings};
@@ -228,6 +229,8 @@ pub(crate) struct Context {
     /// Partition events waiting to be logged.
     pub(crate) events: Mutex<PendingEvents>,
     pub(crate) retention: Retention,
+    /// Where readers have started, for the coordinators of their groups.
+    pub(crate) starts: Mutex<Starts>,
     /// Unset on a broker without a bucket.
     pub(crate) bucket: OnceLock<Bucket>,
     pub(crate) tier: TierState,

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tidelog_fair::Party;
 use tidelog_record::BatchView;
 use tidelog_types::advice::Explanation;
-use tidelog_types::{ErrorCode, LeaderEpoch, Offset, Refusal};
+use tidelog_types::{ErrorCode, LeaderEpoch, Offset, Refusal, SkipReason};
 use tokio::time::{Instant, timeout_at};
 
 use super::partition::Partition;
@@ -66,7 +66,7 @@ impl Partition {
         let done = {
             let holds = &self.context.retention.holds;
             let mut answers = holds.answers.lock();
-            let kept = holds.lowest_needed(&mut answers, self.id(), epoch, until);
+            let kept = holds.lowest_needed(&mut answers, self.id(), epoch, (until, None));
             self.delete_below(epoch, kept.min(until))?
         };
         self.until_deleted(done, Instant::now() + timeout, timeout).await
@@ -142,9 +142,13 @@ impl Partition {
     ) -> Result<Option<Acknowledgement>, Refusal> {
         let mut state = self.state.lock();
         self.check(&state)?;
+        let rises = log_start > state.replica().log().log_start();
         let (is_committed, effects) = state
             .replica_mut()
             .delete_records(Some(leader_epoch), log_start)?;
+        if rises {
+            *self.start_reason.lock() = SkipReason::Trim;
+        }
         let done = (!is_committed).then(|| state.wait_deleted(log_start));
         self.perform(&mut state, effects);
         Ok(done)

@@ -36,6 +36,7 @@ impl Partition {
             until: until.min(bounds.offsets.high_watermark),
             number: answers.ask(self.id(), bounds.leader_epoch, queues.clone()),
             queues,
+            groups: None,
         })
     }
 

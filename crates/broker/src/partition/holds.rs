@@ -1,5 +1,5 @@
-//! Lets `retention.ms` wait for the queues that hold a topic. [`tidelog_share::holds`] has the
-//! rule.
+//! Lets `retention.ms` wait for the queues that hold a topic, and its default for consumer groups.
+//! [`tidelog_share::holds`] and [`tidelog_group::holds`] have the rules.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 use tidelog_cluster::image::ClusterImage;
+use tidelog_group::holds::Pressure;
+use tidelog_group::progress::waits_for_groups;
 use tidelog_share::holds::{Holds, holders};
 use tidelog_types::{LeaderEpoch, Offset, QueueId, TopicIdPartition};
 use tokio::sync::{mpsc, watch};
@@ -15,13 +17,15 @@ use tokio::time::Instant;
 /// Maximum number of questions that wait to be asked. Further ones are left to the next check.
 const MAX_UNASKED: usize = 4096;
 
-/// A question for the lowest offset that any of these queues needs.
+/// A question for the lowest offset that any of these queues needs, or any group.
 #[derive(Debug)]
 pub struct HoldQuestion {
     pub partition: TopicIdPartition,
     /// The records below this offset are older than `retention.ms`.
     pub until: Offset,
     pub queues: Vec<QueueId>,
+    /// Set if groups count, with the pressure that decides which of them do.
+    pub groups: Option<Pressure>,
     pub(super) number: u64,
 }
 
@@ -38,6 +42,10 @@ pub(crate) struct RetentionHolds {
     pub(super) answers: Mutex<Holds>,
     /// The leaderships of topics that have lost a queue that held them.
     bereft: Mutex<BTreeMap<TopicIdPartition, Wait>>,
+    /// The partitions in which groups hold records below this offset, and the pressure that ends it.
+    pub(super) held: Mutex<BTreeMap<TopicIdPartition, (Offset, Pressure)>>,
+    /// The partitions whose groups must give way now.
+    pub(super) pressed: Mutex<BTreeMap<TopicIdPartition, Pressure>>,
     /// The latest metadata, and the way to the coordinators. Unset on a broker without queues.
     queues: OnceLock<(watch::Receiver<Arc<ClusterImage>>, mpsc::Sender<HoldQuestion>)>,
 }
@@ -52,6 +60,15 @@ impl RetentionHolds {
     /// Returns the latest metadata.
     pub(super) fn image(&self) -> Option<Arc<ClusterImage>> {
         Some(Arc::clone(&self.queues.get()?.0.borrow()))
+    }
+
+    /// Returns the pressure on a partition's groups, if its retention waits for groups at all.
+    pub(super) fn pressure_on(&self, id: TopicIdPartition) -> Option<Pressure> {
+        let image = self.image()?;
+        let waits = image
+            .topic(id.topic_id)
+            .is_some_and(|topic| waits_for_groups(&image, topic));
+        waits.then(|| self.pressed.lock().get(&id).copied().unwrap_or_default())
     }
 
     /// True while the backlog of a deleted queue is kept. That lasts for the topic's
@@ -89,7 +106,7 @@ impl RetentionHolds {
         answers: &mut MutexGuard<'_, Holds>,
         partition: TopicIdPartition,
         epoch: LeaderEpoch,
-        until: Offset,
+        (until, groups): (Offset, Option<Pressure>),
     ) -> Offset {
         let Some((images, questions)) = self.queues.get() else {
             return Offset::MAX;
@@ -99,7 +116,11 @@ impl RetentionHolds {
         if self.keeps_backlog(&image, partition, epoch, &queues) {
             return Offset::ZERO;
         }
-        if queues.is_empty() {
+        let groups = groups.filter(|pressure| *pressure < Pressure::Short);
+        if groups.is_none() {
+            self.held.lock().remove(&partition);
+        }
+        if queues.is_empty() && groups.is_none() {
             return Offset::MAX;
         }
         answers.take(partition, epoch, &queues).unwrap_or_else(|| {
@@ -108,6 +129,7 @@ impl RetentionHolds {
                 partition,
                 until,
                 queues,
+                groups,
                 number,
             });
             Offset::ZERO

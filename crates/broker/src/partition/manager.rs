@@ -97,6 +97,7 @@ impl ReplicaManager {
             ticking: Mutex::default(),
             events: Mutex::default(),
             retention: Retention::default(),
+            starts: Mutex::default(),
             bucket: OnceLock::new(),
             tier: TierState::default(),
             points: CutState::default(),

@@ -47,6 +47,7 @@
 //! - `compaction`: removes records that newer records have superseded
 //! - `tier`, `tier_state`: upload old records to the bucket, and evict them
 
+mod backlogs;
 mod cold;
 mod compaction;
 mod context;

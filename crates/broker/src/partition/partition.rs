@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use tidelog_archive::tier::Change;
 use tidelog_replica::link::LinkWork;
 use tidelog_replica::{Effect, PartitionStatus, Replica};
-use tidelog_types::{BrokerId, ErrorCode, LocalPartition, Offset, Refusal, TopicIdPartition};
+use tidelog_types::{BrokerId, ErrorCode, LocalPartition, Offset, Refusal, SkipReason, TopicIdPartition};
 
 use super::context::Context;
 use super::state::{Removal, State, indeterminate};
@@ -28,6 +28,8 @@ pub struct Partition {
     pub(super) context: Arc<Context>,
     pub(super) state: Mutex<State>,
     pub(super) traffic: Arc<TrafficCounters>,
+    /// The reason for which this broker last raised the log start.
+    pub(super) start_reason: Mutex<SkipReason>,
     /// The take of changes that has this partition's last growth.
     growth_noted: AtomicU64,
 }
@@ -46,6 +48,7 @@ impl Partition {
             has_append_time: AtomicBool::new(false),
             local,
             traffic: context.traffic.of(id.topic_id),
+            start_reason: Mutex::default(),
             growth_noted: AtomicU64::default(),
             context,
             state: Mutex::new(State::new(id, replica)),

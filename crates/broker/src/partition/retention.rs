@@ -17,13 +17,14 @@ use std::time::Duration;
 
 use tidelog_archive::tier::{Change, DiskState};
 use tidelog_cluster::image::{ClusterImage, TopicImage};
+use tidelog_group::holds::{Disk, Held, Needs, Pressure};
 use tidelog_replica::Progress;
 use tidelog_replica::retention::{
-    ExpiredRange, INTERVALS_PER_CHECK, Moment, NextCheck, Plan, Policy, plan_with_hold,
+    ExpiredRange, INTERVALS_PER_CHECK, Moment, NextCheck, Plan, Policy, Reason, plan_with_hold,
 };
 use tidelog_replica::retention_check::{Check, Starts};
 use tidelog_types::advice::Explanation;
-use tidelog_types::{ErrorCode, LogIntervals, Offset, Refusal, TopicIdPartition};
+use tidelog_types::{ErrorCode, LogIntervals, Offset, Refusal, SkipReason, TopicIdPartition, UserName};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -47,6 +48,8 @@ const ROUND_PAUSE: Duration = Duration::from_secs(10);
 const RETRY_MS: i64 = 10_000;
 /// Further delay of the next check while retention rests, in milliseconds.
 const REST_MS: i64 = 50_000;
+/// A disk is short once a fifth of it is left above its reserve, but at most this many bytes.
+const HEADROOM_BYTES: u64 = 4 * 1024 * 1024 * 1024;
 /// Minimum interval between log lines about deletions.
 const LOG_INTERVAL: Duration = Duration::from_mins(1);
 
@@ -129,27 +132,90 @@ impl ReplicaManager {
         self.context.retention.holds.connect(images)
     }
 
-    /// Notes the lowest offset that the queues need, or `None` if one did not answer.
-    pub(crate) fn answer_hold(&self, question: &HoldQuestion, lowest: Option<Offset>) {
-        let retention = &self.context.retention;
-        retention
-            .holds
-            .answers
-            .lock()
-            .answer(question.partition, question.number, lowest);
-        if lowest.is_none() {
-            return;
+    /// Notes the lowest offset that the queues need, and the groups' needs. `None` stands for a
+    /// coordinator that did not answer.
+    pub(crate) fn answer_hold(
+        &self,
+        question: &HoldQuestion,
+        of_queues: Option<Offset>,
+        of_groups: Option<Needs>,
+    ) {
+        let (holds, id) = (&self.context.retention.holds, question.partition);
+        let mut lowest = of_queues;
+        if let Some(pressure) = question.groups {
+            let needs = of_groups.unwrap_or(Needs::EVERYTHING);
+            match needs.yields_at(pressure, question.until) {
+                Some(yields_at) => holds.held.lock().insert(id, (question.until, yields_at)),
+                None => holds.held.lock().remove(&id),
+            };
+            // A group may come to need the records that age after the question.
+            let held_from = of_groups.map(|needs| needs.held_from(pressure).min(question.until));
+            lowest = lowest.min(held_from);
         }
-        // An answer serves one check, so only the one that asked is woken.
-        let is_evicted = self.partition(question.partition).is_some_and(|partition| {
+        holds.answers.lock().answer(id, question.number, lowest);
+        if lowest.is_some() {
+            self.check_soon(id, question.until);
+        }
+    }
+
+    /// Wakes the check that deletes the records below `until`. An answer serves one check, so only
+    /// the one that asked must run.
+    fn check_soon(&self, id: TopicIdPartition, until: Offset) {
+        let is_evicted = self.partition(id).is_some_and(|partition| {
             let state = partition.state.lock();
             let log = state.replica().log();
-            log.archive().is_some() && question.until <= log.local_start()
+            log.archive().is_some() && until <= log.local_start()
         });
         if is_evicted {
-            self.context.tier.note(question.partition, Change::State);
+            self.context.tier.note(id, Change::State);
         } else {
-            retention.schedule.lock().soon(question.partition);
+            self.context.retention.schedule.lock().soon(id);
+        }
+    }
+
+    /// Returns the partitions led here in which groups hold records that are past their retention.
+    /// `is_near_quota` is asked about their owners.
+    pub(crate) fn held(&self, image: &ClusterImage, is_near_quota: impl Fn(&UserName) -> bool) -> Vec<Held> {
+        let mut held = self.context.retention.holds.held.lock();
+        held.retain(|id, _| {
+            image
+                .partition(*id)
+                .is_some_and(|known| known.leader == Some(self.context.local))
+        });
+        let all: Vec<_> = held
+            .iter()
+            .map(|(id, (_, yields_at))| (*id, *yields_at))
+            .collect();
+        drop(held);
+        let describe = |(partition, yields_at): (TopicIdPartition, Pressure)| {
+            Some(Held {
+                partition,
+                replicas: image.partition(partition)?.replicas.clone(),
+                size_bytes: self.partition(partition)?.size_bytes(),
+                yields_at,
+                is_evictable: image
+                    .archive(partition)
+                    .is_some_and(|archive| archive.is_evictable),
+                is_near_quota: image
+                    .topic(partition.topic_id)?
+                    .creator
+                    .as_ref()
+                    .is_some_and(&is_near_quota),
+            })
+        };
+        all.into_iter().filter_map(describe).collect()
+    }
+
+    /// Makes the groups of these partitions give way, until the next call.
+    pub(crate) fn press(&self, pressed: BTreeMap<TopicIdPartition, Pressure>) {
+        let holds = &self.context.retention.holds;
+        let ids: Vec<_> = pressed.keys().copied().collect();
+        *holds.pressed.lock() = pressed;
+        for id in ids {
+            let held = holds.held.lock().get(&id).copied();
+            if let Some((until, _)) = held {
+                self.check_soon(id, until);
+            }
         }
     }
 
@@ -166,6 +232,17 @@ impl ReplicaManager {
     /// Returns the size and the free space of this broker's disk, if they are known.
     pub(crate) fn disk(&self) -> Option<DiskState> {
         self.context.hooks.disk().state()
+    }
+
+    /// Like [`Self::disk`], and judges whether the disk is close to refusing produces.
+    pub(crate) fn room(&self) -> Option<Disk> {
+        let disk = self.disk()?;
+        let headroom = (disk.total_bytes / 5).min(HEADROOM_BYTES).max(disk.reserve_bytes);
+        Some(Disk {
+            total_bytes: disk.total_bytes,
+            free_bytes: disk.free_bytes,
+            is_short: disk.free_bytes.saturating_sub(disk.reserve_bytes) < headroom,
+        })
     }
 
     /// Returns the bytes that retention has deleted on this broker.
@@ -257,7 +334,7 @@ impl Partition {
         Ok((self.tiers().local_start == local_start).then_some(log))
     }
 
-    /// Deletes the expired part of `log`, except for the records that queues hold.
+    /// Deletes the expired part of `log`, except for the records that queues and groups hold.
     pub(super) fn expire(
         self: &Arc<Self>,
         bounds: Progress,
@@ -266,7 +343,8 @@ impl Partition {
     ) -> Result<Plan, Refusal> {
         let holds = &self.context.retention.holds;
         let mut answers = holds.answers.lock();
-        let hold = |until| holds.lowest_needed(&mut answers, self.id(), bounds.leader_epoch, until);
+        let groups = holds.pressure_on(self.id());
+        let hold = |until| holds.lowest_needed(&mut answers, self.id(), bounds.leader_epoch, (until, groups));
         let plan = plan_with_hold(log, bounds.offsets, policy, moment, hold);
         let retention = &self.context.retention;
         let rests = retention.rests.load(Ordering::Relaxed);
@@ -292,6 +370,11 @@ impl Partition {
                 });
             }
             self.trim(bounds.leader_epoch, expired.log_start)?;
+            *self.start_reason.lock() = match groups.filter(|_| expired.reason == Reason::Time) {
+                None => SkipReason::Retention,
+                Some(Pressure::None) => SkipReason::Unused,
+                Some(Pressure::Tight | Pressure::Short) => SkipReason::NoRoom,
+            };
         }
         Ok(plan)
     }

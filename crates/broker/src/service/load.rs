@@ -9,9 +9,10 @@ use parking_lot::Mutex;
 use tidelog_cluster::image::ClusterImage;
 use tidelog_fair::{Limit, Party, Pool};
 use tidelog_group::GroupSummary;
+use tidelog_group::progress::TopicReport;
 use tidelog_metadata::Metadata;
 use tidelog_types::{
-    BrokerId, ErrorCode, GroupId, Isolation, LimitUse, Offset, Refusal, TopicId, TopicIdPartition, TopicName,
+    BrokerId, ErrorCode, GroupId, LimitUse, Offset, Refusal, TopicId, TopicIdPartition, TopicName,
 };
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -19,21 +20,17 @@ use tokio_util::sync::CancellationToken;
 use crate::clock::machine_ms;
 use crate::coordinator::ReplicaLog;
 use crate::group::Groups;
+use crate::metrics::Metrics;
 pub use crate::metrics::history::Span;
 use crate::metrics::history::{Axis, History, STEP, Subject};
 use crate::metrics::{Detail, LogStats, Snapshot, limit_uses};
-use crate::metrics::{GroupLag, GroupStats, Metrics};
 use crate::partition::ReplicaManager;
 use crate::service::Caller;
 use crate::service::access::Operation;
-use crate::service::log::leaders::Leaders;
+use crate::service::groups::GroupRounds;
 use crate::service::queues::QueueService;
 use crate::ticks;
 
-/// Time for which the groups' figures are cached.
-const CACHE_TTL: Duration = Duration::from_secs(1);
-/// Timeout for querying leaders. The partitions of a leader that does not respond are omitted.
-const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 /// Shortest time over which a rate is taken, once the broker has run that long.
 const MIN_RATE_TIME: Duration = Duration::from_secs(10);
 /// Maximum number of topics, and of groups, in a request for history.
@@ -54,10 +51,8 @@ pub struct LoadService {
     metadata: Metadata,
     replicas: Arc<ReplicaManager>,
     groups: Groups<ReplicaLog>,
-    leaders: Leaders,
+    rounds: Arc<GroupRounds>,
     metrics: Arc<Metrics>,
-    /// The lock lets only one caller collect at a time.
-    group_stats: tokio::sync::Mutex<Option<(Instant, Arc<GroupStats>)>>,
     past: Mutex<Past>,
 }
 
@@ -91,7 +86,7 @@ pub struct TopicLoad {
 /// A group with its lag.
 pub struct GroupLoad {
     pub summary: GroupSummary,
-    pub topics: Vec<(TopicName, GroupLag)>,
+    pub topics: Vec<(TopicName, TopicReport)>,
     /// The start of the lag's growth in milliseconds since 1970, and its rise per second.
     pub growth: Option<(i64, f64)>,
 }
@@ -121,7 +116,7 @@ impl LoadService {
         metadata: Metadata,
         replicas: Arc<ReplicaManager>,
         groups: Groups<ReplicaLog>,
-        leaders: Leaders,
+        rounds: Arc<GroupRounds>,
         metrics: Arc<Metrics>,
     ) -> Arc<Self> {
         Arc::new(Self {
@@ -129,16 +124,15 @@ impl LoadService {
             metadata,
             replicas,
             groups,
-            leaders,
+            rounds,
             metrics,
-            group_stats: tokio::sync::Mutex::default(),
             past: Mutex::default(),
         })
     }
 
     /// Renders all metrics as text, with those of the coordinators.
     pub async fn expose(&self, snapshot: &Snapshot, logs: &LogStats, detail: Detail) -> String {
-        let groups = self.group_stats().await;
+        let groups = self.rounds.stats().await;
         self.metrics.expose(snapshot, logs, &groups, detail)
     }
 
@@ -153,8 +147,8 @@ impl LoadService {
         limit_uses(self.replicas.resources(), MAX_HOLDERS, &may_name)
     }
 
-    /// Returns the current load.
-    pub async fn describe(&self, caller: &Caller) -> Result<Load, Refusal> {
+    /// Returns the current load, or `only` that of one group.
+    pub async fn describe(&self, caller: &Caller, only: Option<&str>) -> Result<Load, Refusal> {
         caller.authorize_any_user()?;
         let _turn = self.reads.take(&caller.party(), 1).await;
         let (image, baseline) = (self.metadata.image(), self.baseline());
@@ -164,20 +158,20 @@ impl LoadService {
                 .may(Operation::Describe, name)
                 .then(|| (name.clone(), load))
         };
-        let topics = self
-            .topics(baseline.as_deref())
-            .into_iter()
-            .filter_map(visible)
-            .collect();
+        let topics = only.is_none().then(|| self.topics(baseline.as_deref()));
+        let topics = topics.into_iter().flatten().filter_map(visible).collect();
         let summaries = self.groups.list(None, MAX_GROUPS).await.ok();
-        let stats = self.group_stats().await;
-        let mut lags: HashMap<_, _> = stats.lags().collect();
+        let stats = self.rounds.stats().await;
         let past = self.past.lock();
         let group = |summary: GroupSummary| {
-            let all = lags.remove(&summary.group).unwrap_or_default();
-            let visible = all.iter().filter(|(topic, _)| caller.may_know(topic));
-            let topics: Vec<_> = visible.map(|(topic, lag)| ((*topic).clone(), *lag)).collect();
-            let total: u64 = topics.iter().map(|(_, topic)| topic.lag).sum();
+            let visible = stats
+                .topics_of(&summary.group)
+                .filter(|(topic, _)| caller.may_know(topic));
+            let mut topics: Vec<_> = visible
+                .map(|(topic, report)| (topic.clone(), report.clone()))
+                .collect();
+            topics.sort_by(|(a, _), (b, _)| a.cmp(b));
+            let total: u64 = topics.iter().map(|(_, topic)| topic.lag.lag).sum();
             let earlier = past
                 .history
                 .lag(&summary.group, Span::Hour, |topic| caller.may_know(topic));
@@ -187,7 +181,10 @@ impl LoadService {
                 topics,
             }
         };
-        let may_see = |summary: &GroupSummary| caller.may_on_group(Operation::Describe, &summary.group);
+        let may_see = |summary: &GroupSummary| {
+            only.is_none_or(|only| only == summary.group.as_str())
+                && caller.may_on_group(Operation::Describe, &summary.group)
+        };
         Ok(Load {
             broker: self.metadata.broker(),
             topics,
@@ -255,25 +252,6 @@ impl LoadService {
             .collect()
     }
 
-    /// Returns the offsets of this broker's groups, with the bounds of their partitions.
-    async fn group_stats(&self) -> Arc<GroupStats> {
-        let mut cache = self.group_stats.lock().await;
-        if let Some((_, stats)) = cache.as_ref().filter(|(at, _)| at.elapsed() < CACHE_TTL) {
-            return Arc::clone(stats);
-        }
-        let (mut stats, image) = (self.groups.stats().await, self.metadata.image());
-        let topics: Vec<_> = stats
-            .topics()
-            .iter()
-            .filter_map(|name| image.topic_by_name(name).cloned())
-            .collect();
-        stats.readable = self
-            .leaders
-            .readable(&topics, Isolation::Uncommitted, QUERY_TIMEOUT)
-            .await;
-        Arc::clone(&cache.insert((Instant::now(), Arc::new(stats))).1)
-    }
-
     /// Takes samples, also for queues, and notes the deaths of brokers, until `stop` is cancelled.
     pub async fn record(self: Arc<Self>, queues: QueueService, stop: CancellationToken) {
         let sampling = async {
@@ -333,7 +311,7 @@ impl LoadService {
         let now_ms = machine_ms();
         self.past.lock().samples = [previous.clone(), Some(Arc::clone(&sample))];
         let Some(previous) = previous else { return };
-        let (stats, backlogs) = tokio::join!(self.group_stats(), queues.backlogs());
+        let (stats, backlogs) = tokio::join!(self.rounds.stats(), queues.backlogs());
         let seconds = (sample.at - previous.at).as_secs_f32().max(1.0);
         let traffic = [
             (
@@ -345,10 +323,8 @@ impl LoadService {
                 (sample.fetched_bytes - previous.fetched_bytes) as f32 / seconds,
             ),
         ];
-        let lags = stats.lags().flat_map(|(group, topics)| {
-            let topics = topics.into_iter();
-            topics.map(|(name, topic)| (Subject::Lag(group.clone(), name.clone()), topic.lag as f32))
-        });
+        let lags = stats.lags();
+        let lags = lags.map(|(group, topic, lag)| (Subject::Lag(group.clone(), topic.clone()), lag as f32));
         let backlogs = backlogs
             .into_iter()
             .map(|((queue, topic), count)| (Subject::Lag(queue, topic), count as f32));

@@ -17,6 +17,7 @@ use super::losses::Losses;
 use super::mailboxes::Mailboxes;
 use crate::coordinator::ReplicaLog;
 use crate::group::Groups;
+use crate::partition::ReplicaManager;
 
 /// A partition of [`Call::TrimFinished`], and the way back for its log start.
 pub(super) type Trim = (TopicIdPartition, oneshot::Sender<Result<Offset, Refusal>>);
@@ -26,6 +27,7 @@ pub(crate) struct Brokers {
     pub(super) metadata: Metadata,
     pub(super) links: Links,
     pub(super) leader: Arc<Leader>,
+    pub(super) replicas: Arc<ReplicaManager>,
     pub(super) groups: Groups<ReplicaLog>,
     pub(super) mailboxes: Mailboxes,
     pub(super) trims: mpsc::Sender<Trim>,
@@ -79,15 +81,22 @@ impl Brokers {
                 let groups = self.groups.clone();
                 async move { groups.has_reader(partition, topic).await.map(Answer::HasGroup) }.boxed()
             }
-            Call::FirstUnread(coordinator, partition) => {
+            Call::GroupNeeds(partitions, now_ms) => {
                 let groups = self.groups.clone();
-                async move {
-                    groups
-                        .first_unread(coordinator, partition)
-                        .await
-                        .map(Answer::Offset)
-                }
-                .boxed()
+                Box::pin(async move {
+                    let (coordinators, needs) = groups.needs(&partitions, now_ms).await;
+                    Ok(Answer::GroupNeeds(coordinators, needs))
+                })
+            }
+            Call::Starts(partitions) => {
+                std::future::ready(Ok(Answer::Starts(self.replicas.starts_in(&partitions)))).boxed()
+            }
+            Call::Waiting(positions) => {
+                let replicas = Arc::clone(&self.replicas);
+                Box::pin(async move { Ok(Answer::Waiting(replicas.backlogs(positions).await)) })
+            }
+            Call::Disk => {
+                std::future::ready(self.replicas.room().map(Answer::Disk).ok_or_else(unexpected)).boxed()
             }
             Call::TrimFinished(partition) => {
                 let (trims, (reply, result)) = (self.trims.clone(), oneshot::channel());
@@ -106,7 +115,7 @@ impl Brokers {
 
 async fn has_group(groups: Groups<ReplicaLog>, group: GroupId) -> Result<Answer, Refusal> {
     let read = groups.read(&group, |coordinator, group| {
-        Ok(coordinator.describe(group).is_ok())
+        Ok(coordinator.committed().group(group).is_some())
     });
     read.await.map(Answer::HasGroup)
 }

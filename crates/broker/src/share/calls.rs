@@ -1,16 +1,19 @@
 //! The calls that the roles of a queue make to each other, and their answers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use tidelog_cluster::ids::BrokerIncarnation;
+use tidelog_group::holds::{Disk, Needs};
+use tidelog_group::progress::Waiting;
+use tidelog_group::starts::Start;
 use tidelog_record::{HeaderRef, NewRecord};
 use tidelog_share::dispatch::Coverage;
 use tidelog_share::scan::{Scan, ScanResult};
 use tidelog_share::{Reply, Request, Span};
 use tidelog_types::{
     BrokerId, ErrorCode, GroupId, LeaderEpoch, Offset, PartitionIndex, QueueId, RecordOffset, Refusal,
-    TopicId, TopicIdPartition, UserName,
+    SkipReason, TopicId, TopicIdPartition, UserName,
 };
 
 /// Memory that a record or a header takes beside its bytes. It also covers their encoding.
@@ -33,8 +36,15 @@ pub(super) enum Call {
     HasGroup(GroupId),
     /// Asks the group coordinator on this partition whether one of its groups reads a topic.
     HasReader(PartitionIndex, TopicId),
-    /// Asks the group coordinator on this partition for the first offset that its groups need.
-    FirstUnread(PartitionIndex, TopicIdPartition),
+    /// Asks a broker's group coordinators for the first offsets that their groups need at this
+    /// time, in milliseconds since 1970.
+    GroupNeeds(Vec<TopicIdPartition>, i64),
+    /// Asks a broker for its notes of where readers have started in these partitions.
+    Starts(BTreeSet<TopicIdPartition>),
+    /// Asks a leader for the first record from each offset on, and why its log start last rose.
+    Waiting(Vec<(TopicIdPartition, Offset)>),
+    /// Asks for the room on a broker's disk.
+    Disk,
     /// Asks a leader to delete the records that are kept only by default, and for its log start.
     TrimFinished(TopicIdPartition),
     /// Asks for a broker's last count of stored bytes.
@@ -54,7 +64,15 @@ pub(super) enum Answer {
     HasGroup(bool),
     Offset(Offset),
     StoredBytes(UserBytes),
+    /// The coordinators that have answered, and one entry for each partition of the call.
+    GroupNeeds(Vec<PartitionIndex>, Vec<Needs>),
+    Starts(Vec<Start>),
+    Waiting(Vec<Backlog>),
+    Disk(Disk),
 }
+
+/// The reason why a log's start last rose, and the first waiting record if the leader could look.
+pub(crate) type Backlog = (SkipReason, Option<Waiting>);
 
 /// The size of each user's topics at one broker. Only users with a quota are counted.
 pub(crate) type UserBytes = BTreeMap<UserName, u64>;

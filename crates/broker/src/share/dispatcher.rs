@@ -70,7 +70,7 @@ impl Dispatcher {
         }))
     }
 
-    pub(crate) fn brokers(&self) -> &Brokers {
+    pub(crate) fn brokers(&self) -> &Arc<Brokers> {
         &self.0.leaders.brokers
     }
 

@@ -1,22 +1,31 @@
-//! Asks the coordinators of consumer groups what queues must know about them.
+//! The calls about consumer groups: to their coordinators, and on their behalf to leaders.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::future::join_all;
 use tidelog_cluster::image::ClusterImage;
+use tidelog_group::holds::{Disk, Needs};
+use tidelog_group::starts::Start;
 use tidelog_types::limits::CONSUMER_OFFSETS_PARTITIONS;
 use tidelog_types::{
-    ErrorCode, GroupId, Offset, PartitionIndex, Refusal, TopicId, TopicIdPartition, coordinator_partition,
+    BrokerId, ErrorCode, GroupId, Offset, PartitionIndex, Refusal, TopicId, TopicIdPartition,
+    coordinator_partition,
 };
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::brokers::Brokers;
-use super::calls::{Answer, Call, unexpected};
+use super::calls::{Answer, Backlog, Call};
 use crate::coordinator::{leader, unless_replaced};
 use crate::group::GroupKind;
 
-/// Time that a group coordinator gets to say whether it has a group.
+/// Time that a group coordinator gets to answer.
 const GROUP_TIMEOUT: Duration = Duration::from_secs(2);
+/// Pause before coordinators that move or load are asked again.
+const RETRY_PAUSE: Duration = Duration::from_millis(250);
+/// Time that a broker gets for an answer that the next round can ask for again.
+const BRIEF_TIMEOUT: Duration = Duration::from_secs(1);
+const STARTS_PER_CALL: usize = 5_000;
 
 impl Brokers {
     /// True if a consumer group is known to have this id.
@@ -25,38 +34,108 @@ impl Brokers {
         timeout(GROUP_TIMEOUT, asking).await == Ok(Some(Answer::HasGroup(true)))
     }
 
-    /// True if a consumer group has an offset or a partition of this topic. Fails unless every
+    /// True if a consumer group has an offset in this topic, or subscribes to it. Fails unless every
     /// group coordinator answers.
     pub(crate) async fn has_reader(&self, topic: TopicId) -> Result<bool, Refusal> {
-        let answers = self
-            .ask_all(|coordinator| Call::HasReader(coordinator, topic))
-            .await?;
+        let partitions = (0..CONSUMER_OFFSETS_PARTITIONS).map(PartitionIndex);
+        let asking = join_all(partitions.map(|index| self.ask(index, Call::HasReader(index, topic))));
+        let answers = timeout(GROUP_TIMEOUT, asking).await.ok();
+        let answers = answers.and_then(|all| all.into_iter().collect::<Option<Vec<_>>>());
+        let answers = answers.ok_or_else(silent)?;
         Ok(answers.iter().any(|answer| *answer != Answer::HasGroup(false)))
     }
 
-    /// Returns the first offset of a partition that a consumer group has yet to read.
-    pub(super) async fn first_unread(&self, partition: TopicIdPartition) -> Result<Offset, Refusal> {
-        let answers = self
-            .ask_all(|coordinator| Call::FirstUnread(coordinator, partition))
-            .await?;
-        answers
-            .into_iter()
-            .try_fold(Offset::MAX, |first, answer| match answer {
-                Answer::Offset(offset) => Ok(first.min(offset)),
-                _ => Err(unexpected()),
-            })
+    /// Returns the lowest offsets that consumer groups have yet to read in each partition. It takes
+    /// one call for each broker, and fails unless every group coordinator answers.
+    pub(super) async fn group_needs(&self, partitions: &[TopicIdPartition]) -> Result<Vec<Needs>, Refusal> {
+        let asking = async {
+            loop {
+                if let Some(needs) = self.group_needs_once(partitions).await {
+                    return needs;
+                }
+                sleep(RETRY_PAUSE).await;
+            }
+        };
+        timeout(GROUP_TIMEOUT, asking).await.map_err(|_| silent())
     }
 
-    async fn ask_all(&self, question: impl Fn(PartitionIndex) -> Call) -> Result<Vec<Answer>, Refusal> {
-        let partitions = (0..CONSUMER_OFFSETS_PARTITIONS).map(PartitionIndex);
-        let asking = join_all(partitions.map(|partition| self.ask(partition, question(partition))));
-        let answers = timeout(GROUP_TIMEOUT, asking).await.ok();
-        let answers = answers.and_then(|all| all.into_iter().collect::<Option<Vec<_>>>());
-        answers.ok_or_else(|| {
-            let text = "a group coordinator did not report whether its groups read the topic";
-            Refusal::new(ErrorCode::CoordinatorNotAvailable, text)
-                .with_advice("retry, and check the cluster's health")
-        })
+    async fn group_needs_once(&self, partitions: &[TopicIdPartition]) -> Option<Vec<Needs>> {
+        let (image, now_ms) = (self.metadata.image(), self.replicas.clock().expiry_ms()?);
+        let mut coordinators: BTreeMap<BrokerId, Vec<PartitionIndex>> = BTreeMap::new();
+        for index in (0..CONSUMER_OFFSETS_PARTITIONS).map(PartitionIndex) {
+            let (broker, _) = leader::<GroupKind>(&image, index)?;
+            coordinators.entry(broker).or_default().push(index);
+        }
+        let ask = |broker: &BrokerId| self.call(*broker, Call::GroupNeeds(partitions.to_vec(), now_ms));
+        let answers = join_all(coordinators.keys().map(ask)).await;
+        let mut lowest = vec![Needs::NONE; partitions.len()];
+        for (answer, wanted) in answers.into_iter().zip(coordinators.values()) {
+            let Ok(Answer::GroupNeeds(covered, needs)) = answer else {
+                return None;
+            };
+            if needs.len() != lowest.len() || !wanted.iter().all(|index| covered.contains(index)) {
+                return None;
+            }
+            lowest = lowest.into_iter().zip(needs).map(|(a, b)| a.and(b)).collect();
+        }
+        Some(lowest)
+    }
+
+    /// Returns the notes of all live brokers, since a leader may have changed after a start. Also
+    /// returns true if all have answered.
+    pub(crate) async fn starts(&self, partitions: BTreeSet<TopicIdPartition>) -> (Vec<Start>, bool) {
+        let (image, partitions) = (self.metadata.image(), Vec::from_iter(partitions));
+        let live = || image.brokers.keys().filter(|id| image.is_unfenced(**id));
+        let (mut starts, mut is_whole) = (Vec::new(), true);
+        for part in partitions.chunks(STARTS_PER_CALL) {
+            let ask =
+                |broker: &BrokerId| self.call_briefly(*broker, Call::Starts(part.iter().copied().collect()));
+            for answer in join_all(live().map(ask)).await {
+                match answer {
+                    Some(Answer::Starts(more)) => starts.extend(more),
+                    _ => is_whole = false,
+                }
+            }
+        }
+        (starts, is_whole)
+    }
+
+    /// Asks the leaders for the first record from each position on. A silent one is left out.
+    pub(crate) async fn backlogs(
+        &self,
+        positions: impl IntoIterator<Item = (TopicIdPartition, Offset)>,
+    ) -> BTreeMap<(TopicIdPartition, Offset), Backlog> {
+        let (image, mut by_leader) = (self.metadata.image(), BTreeMap::<_, Vec<_>>::new());
+        for position in positions {
+            if let Some(leader) = image.partition(position.0).and_then(|known| known.leader) {
+                by_leader.entry(leader).or_default().push(position);
+            }
+        }
+        let calls = by_leader.into_iter().map(|(leader, positions)| async move {
+            match self
+                .call_briefly(leader, Call::Waiting(positions.clone()))
+                .await?
+            {
+                Answer::Waiting(backlogs) => Some(positions.into_iter().zip(backlogs)),
+                _ => None,
+            }
+        });
+        join_all(calls).await.into_iter().flatten().flatten().collect()
+    }
+
+    /// Returns the room on these brokers' disks. A silent one is left out.
+    pub(crate) async fn disks(&self, brokers: BTreeSet<BrokerId>) -> BTreeMap<BrokerId, Disk> {
+        let calls = brokers.into_iter().map(|broker| async move {
+            match self.call_briefly(broker, Call::Disk).await? {
+                Answer::Disk(disk) => Some((broker, disk)),
+                _ => None,
+            }
+        });
+        join_all(calls).await.into_iter().flatten().collect()
+    }
+
+    async fn call_briefly(&self, broker: BrokerId, call: Call) -> Option<Answer> {
+        timeout(BRIEF_TIMEOUT, self.call(broker, call)).await.ok()?.ok()
     }
 
     async fn ask(&self, partition: PartitionIndex, question: Call) -> Option<Answer> {
@@ -71,4 +150,10 @@ impl Brokers {
             }
         }
     }
+}
+
+fn silent() -> Refusal {
+    let text = "a group coordinator did not report whether its groups read the topic";
+    Refusal::new(ErrorCode::CoordinatorNotAvailable, text)
+        .with_advice("retry, and check the cluster's health")
 }

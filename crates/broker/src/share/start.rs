@@ -46,6 +46,7 @@ pub fn start(
         metadata: metadata.clone(),
         links: Links::new(metadata.peers().clone(), stop.clone()),
         leader: Arc::clone(&leader),
+        replicas: Arc::clone(replicas),
         groups,
         mailboxes: Mailboxes::default(),
         losses: Losses::new(metrics),
@@ -64,16 +65,12 @@ pub fn start(
         router: router.clone(),
     };
     let questions = replicas.hold_retention(metadata.subscribe());
-    let answering = holds::answer(questions, coordinators.clone(), Arc::clone(replicas));
+    let answering = holds::answer(questions, coordinators.clone(), Arc::clone(&brokers));
     host.tasks
         .spawn(stop.clone().run_until_cancelled_owned(answering));
     host.tasks
         .spawn(stop.clone().run_until_cancelled_owned(close_batches(leader)));
-    let trimming = holds::trim_finished(
-        wanted_trims,
-        (coordinators.clone(), Arc::clone(&brokers)),
-        Arc::clone(replicas),
-    );
+    let trimming = holds::trim_finished(wanted_trims, coordinators.clone(), Arc::clone(&brokers));
     host.tasks.spawn(stop.clone().run_until_cancelled_owned(trimming));
     host.tasks.spawn(log_losses(Arc::clone(&brokers), stop.clone()));
     let service = ShareService {

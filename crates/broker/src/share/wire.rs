@@ -2,8 +2,10 @@
 //! returns `None` for a malformed message.
 //!
 //! - `requests`, `replies`: those of a coordinator
+//! - `groups`: those that serve consumer groups
 //! - `parts`: the values that all of them use
 
+mod groups;
 mod parts;
 mod replies;
 mod requests;
@@ -49,10 +51,17 @@ pub(super) fn call_to(call: Call) -> WireCall {
             batch,
         }),
         Call::Deliver(parcel) => WireCall::Deliver(parcel_to(parcel)),
-        Call::FirstUnread(coordinator, partition) => WireCall::FirstUnread(peer::ShareFirstUnread {
-            coordinator: coordinator.0,
-            partition: Some(partition_to(partition)),
+        Call::GroupNeeds(partitions, now_ms) => WireCall::GroupNeeds(peer::ShareGroupQuestion {
+            partitions: partitions.into_iter().map(partition_to).collect(),
+            now_ms,
         }),
+        Call::Starts(partitions) => WireCall::Starts(peer::ShareRanges {
+            ranges: partitions.into_iter().map(partition_to).collect(),
+        }),
+        Call::Waiting(positions) => WireCall::Waiting(peer::ShareRanges {
+            ranges: positions.into_iter().map(groups::position_to).collect(),
+        }),
+        Call::Disk => WireCall::Disk(true),
         Call::TrimFinished(partition) => WireCall::TrimFinished(partition_to(partition)),
         Call::StoredBytes => WireCall::StoredBytes(true),
         Call::HasGroup(group) => WireCall::HasGroup(group.to_string()),
@@ -74,10 +83,23 @@ pub(super) fn call_from(call: WireCall) -> Option<Call> {
         WireCall::Publish(publish) => Call::Publish(partition_from(&publish.partition?)?, publish.batch),
         WireCall::PublishOnce(once) => Call::PublishOnce(partition_from(&once.partition?)?, once.batch),
         WireCall::Deliver(parcel) => Call::Deliver(parcel_from(parcel)?),
-        WireCall::FirstUnread(call) => Call::FirstUnread(
-            PartitionIndex(call.coordinator),
-            partition_from(&call.partition?)?,
+        WireCall::GroupNeeds(call) => Call::GroupNeeds(
+            call.partitions
+                .iter()
+                .map(partition_from)
+                .collect::<Option<_>>()?,
+            call.now_ms,
         ),
+        WireCall::Starts(call) => {
+            Call::Starts(call.ranges.iter().map(partition_from).collect::<Option<_>>()?)
+        }
+        WireCall::Waiting(call) => Call::Waiting(
+            call.ranges
+                .iter()
+                .map(groups::position_from)
+                .collect::<Option<_>>()?,
+        ),
+        WireCall::Disk(_) => Call::Disk,
         WireCall::TrimFinished(partition) => Call::TrimFinished(partition_from(&partition)?),
         WireCall::StoredBytes(_) => Call::StoredBytes,
         WireCall::HasGroup(group) => Call::HasGroup(group.parse().ok()?),
@@ -120,6 +142,16 @@ pub(super) fn answer_to(answer: Result<Answer, Refusal>) -> WireAnswer {
                 .collect(),
         }),
         Ok(Answer::HasGroup(exists)) => WireAnswer::HasGroup(exists),
+        Ok(Answer::GroupNeeds(coordinators, needs)) => {
+            WireAnswer::GroupNeeds(groups::needs_to(&coordinators, &needs))
+        }
+        Ok(Answer::Starts(starts)) => WireAnswer::Starts(peer::ShareStarts {
+            starts: starts.into_iter().map(groups::start_to).collect(),
+        }),
+        Ok(Answer::Waiting(all)) => WireAnswer::Waiting(peer::ShareWaitingList {
+            partitions: all.into_iter().map(groups::backlog_to).collect(),
+        }),
+        Ok(Answer::Disk(disk)) => WireAnswer::Disk(groups::disk_to(disk)),
     }
 }
 
@@ -149,6 +181,15 @@ pub(super) fn answer_from(answer: Option<WireAnswer>) -> Result<Answer, Refusal>
             all.collect::<Option<_>>().map(Answer::StoredBytes)
         }
         WireAnswer::HasGroup(exists) => Some(Answer::HasGroup(exists)),
+        WireAnswer::GroupNeeds(needs) => groups::needs_from(needs),
+        WireAnswer::Starts(list) => {
+            let all = list.starts.into_iter().map(groups::start_from);
+            all.collect::<Option<_>>().map(Answer::Starts)
+        }
+        WireAnswer::Waiting(list) => Some(Answer::Waiting(
+            list.partitions.into_iter().map(groups::backlog_from).collect(),
+        )),
+        WireAnswer::Disk(disk) => Some(Answer::Disk(groups::disk_from(disk))),
         reply => replies::from(reply).map(Answer::Decision),
     };
     answer.ok_or_else(unexpected)

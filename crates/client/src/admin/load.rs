@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::Admin;
-use crate::admin_types::load::{BrokerLoad, HistoryQuery, LoadHistory};
+use crate::admin_types::load::{BrokerLoad, GroupLoad, HistoryQuery, LoadHistory};
 use crate::error::Result;
 use crate::wire::load as wire;
 
@@ -12,7 +12,19 @@ use crate::wire::load as wire;
 impl Admin {
     /// Returns a broker's current load.
     pub async fn describe_load(&self, address: &str) -> Result<BrokerLoad> {
-        wire::load(self.client.inner.connections.to(address)?, self.timeout).await
+        wire::load(self.client.inner.connections.to(address)?, None, self.timeout).await
+    }
+
+    /// Returns a group's lag and progress from its coordinator, or `None` if the broker at this
+    /// address does not have the group.
+    pub async fn describe_group_load(&self, address: &str, group: &str) -> Result<Option<GroupLoad>> {
+        let load = wire::load(
+            self.client.inner.connections.to(address)?,
+            Some(group),
+            self.timeout,
+        )
+        .await?;
+        Ok(load.groups.into_iter().find(|load| load.group_id == group))
     }
 
     /// Returns the open connections of each of a broker's listeners for clients, by its name. It is

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use tidelog_types::TopicProgress;
+
 /// The load of the partitions that one broker leads, and of the groups that it coordinates. It
 /// leaves out what the caller may not describe.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -56,17 +58,19 @@ pub struct GroupLoad {
 }
 
 /// A group's lag in one topic.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq)]
 #[non_exhaustive]
 pub struct TopicLag {
     /// The name of the topic.
     pub topic: String,
-    /// Records that the group has yet to read.
+    /// Records that the group has yet to read, in the partitions whose leader responded.
     pub lag: u64,
     /// Records that were deleted before the group read them.
     pub lost: u64,
     /// Partitions whose committed offset lies beyond the log's end. All their records count as lag.
     pub beyond_end: u32,
+    /// The age of the oldest record, the rate, and the records that the group has skipped.
+    pub progress: TopicProgress,
 }
 
 /// The series that [`Admin::describe_history`](crate::Admin::describe_history) returns.

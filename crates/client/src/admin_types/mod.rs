@@ -511,8 +511,10 @@ pub struct GroupDescription {
     pub group_epoch: u32,
     /// The members of the group.
     pub members: Vec<GroupMember>,
-    /// Every offset that the group committed.
+    /// Every offset that the group committed, and where its members began in other partitions.
     pub offsets: Vec<CommittedOffset>,
+    /// The other partitions of the group's topics. All their records count as lag.
+    pub uncommitted: Vec<TopicPartition>,
 }
 
 /// A member of a group.

@@ -122,7 +122,7 @@ pub(super) fn commit_failures(
 #[derive(Debug, Default)]
 pub(crate) struct GroupOffsets {
     pub(crate) committed: Vec<CommittedOffset>,
-    /// Partitions that were added after the group was created and have no committed offset. The
+    /// Partitions without an offset that are newer than the group's use of their topic's name. The
     /// group reads them from their log start.
     pub(crate) from_log_start: BTreeSet<TopicPartition>,
 }
@@ -245,6 +245,7 @@ fn described(response: v1::DescribeGroupResponse) -> Result<GroupDescription> {
         state: response.state,
         assignor: response.assignor,
         group_epoch: response.group_epoch,
+        uncommitted: partitions(&response.uncommitted)?,
         members: response.members.into_iter().map(member).collect::<Result<_>>()?,
         offsets: response
             .offsets

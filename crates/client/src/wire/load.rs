@@ -11,13 +11,14 @@ use crate::admin_types::load::{BrokerLoad, GroupLoad, HistoryQuery, LoadHistory,
 use crate::connection::Channel;
 use crate::error::Result;
 
-/// Fetches all pages of a broker's load. Each has the timeout.
-pub(crate) async fn load(channel: Channel, timeout: Duration) -> Result<BrokerLoad> {
+/// Fetches all pages of a broker's load, or `only` that of one group. Each has the timeout.
+pub(crate) async fn load(channel: Channel, only: Option<&str>, timeout: Duration) -> Result<BrokerLoad> {
     let (mut load, mut token) = (BrokerLoad::default(), String::new());
     loop {
         let page = Some(v1::PageRequest { size: 0, token });
+        let group_id = only.map(str::to_owned);
         let result = client(channel.clone())
-            .describe_load(request(v1::DescribeLoadRequest { page }, timeout))
+            .describe_load(request(v1::DescribeLoadRequest { group_id, page }, timeout))
             .await;
         let response = result.map_err(|status| status_error(&status))?.into_inner();
         load.broker_id = response.broker_id;
@@ -45,6 +46,7 @@ fn group(group: v1::GroupLoad) -> GroupLoad {
         lag: one.lag,
         lost: one.lost,
         beyond_end: one.beyond_end,
+        progress: one.progress.unwrap_or_default().into(),
     };
     GroupLoad {
         group_id: group.group_id,

@@ -9,12 +9,15 @@
 //!    listed topics, even if it was down during the purge. The list is trimmed once all brokers
 //!    have done so.
 
-use tidelog_types::{BrokerId, ErrorCode, PartitionRegistration, Refusal, TopicId, TopicIdPartition};
+use tidelog_types::{
+    BrokerId, ErrorCode, LeaderEpoch, PartitionRegistration, Refusal, TopicId, TopicIdPartition,
+};
 
 use super::{Decision, partition_change_or_epoch, refuse, user_topic};
 use crate::change::Change;
 use crate::command::{DeleteTopic, PurgeTopics, RestoreTopic};
 use crate::election::Election;
+use crate::first_epoch;
 use crate::image::{ClusterImage, Deletion, MetadataIndex, TopicImage};
 use crate::level;
 use crate::outcome::CommandOutput;
@@ -108,7 +111,13 @@ pub(super) fn restore(image: &ClusterImage, restore: &RestoreTopic) -> Decision 
         creator: topic.creator.clone(),
     }];
     let unclean_allowed = topic.configs.unclean_leader_election();
+    // A client may have read another topic of this name meanwhile, and ignores lower epochs.
+    let first_epoch = first_epoch::of_name(image, name);
     changes.extend(topic.iter().map(|(partition, registration)| {
+        let registration = &PartitionRegistration {
+            leader_epoch: LeaderEpoch(first_epoch.0.saturating_sub(1)).max(registration.leader_epoch),
+            ..registration.clone()
+        };
         let in_sync = registration.isr.iter().copied();
         let alive = in_sync.filter(|member| image.is_unfenced(*member)).collect();
         let election = Election::of(registration, unclean_allowed).with_isr(alive);

@@ -19,9 +19,13 @@ pub(super) fn create(
 ) -> Result<Vec<Change>, Refusal> {
     let (mut changes, _) = topics::create(image, create)?;
     for change in &mut changes {
-        if let Change::Partition { registration, .. } = change {
+        if let Change::Topic { configs, .. } = change {
+            // The restored records keep their epochs.
+            *configs = configs.clone().with_first_epoch(LeaderEpoch(0));
+        } else if let Change::Partition { registration, .. } = change {
             (registration.isr, registration.elr) = (Vec::new(), Vec::new());
-            (registration.leader, registration.leader_epoch) = (None, leader_epoch);
+            registration.leader = None;
+            registration.leader_epoch = registration.leader_epoch.max(leader_epoch);
         }
     }
     Ok(changes)

@@ -5,8 +5,8 @@ use tidelog_types::advice::Explanation;
 use tidelog_types::limits::MAX_PARTITIONS_PER_TOPIC;
 use tidelog_types::space::Space;
 use tidelog_types::{
-    BrokerId, ErrorCode, LeaderEpoch, PartitionEpoch, PartitionIndex, PartitionRegistration, Refusal,
-    TopicIdPartition, TopicName, UserName, plural,
+    BrokerId, ErrorCode, PartitionEpoch, PartitionIndex, PartitionRegistration, Refusal, TopicIdPartition,
+    TopicName, UserName, plural,
 };
 
 use super::{Decision, brokers, partition_change, partition_change_or_epoch, refuse, user_topic};
@@ -15,6 +15,7 @@ use crate::change::Change;
 use crate::command::{AddPartitions, AlterTopicConfigs, CreateTopic};
 use crate::configs::{MIN_INSYNC_REPLICAS, TopicConfigs};
 use crate::election::Election;
+use crate::first_epoch;
 use crate::ids::FeatureLevel;
 use crate::ids::MetadataIndex;
 use crate::image::{ClusterImage, TopicImage};
@@ -85,12 +86,12 @@ pub(super) fn create(image: &ClusterImage, create: &CreateTopic) -> Decision {
         configs = configs.with_default_retention();
     }
     configs.check_replicas(replication_factor)?;
-    let min_insync_replicas = configs.min_insync_replicas(replication_factor);
+    let configs = configs.with_first_epoch(first_epoch::of_name(image, name));
 
     let mut changes = vec![Change::Topic {
         topic_id: create.topic_id,
         name: name.clone(),
-        configs,
+        configs: configs.clone(),
         deletion: None,
         creator: creator(image, create).cloned(),
     }];
@@ -103,7 +104,7 @@ pub(super) fn create(image: &ClusterImage, create: &CreateTopic) -> Decision {
                     topic_id: create.topic_id,
                     partition: PartitionIndex(index),
                 },
-                registration: new_partition(image, replicas, min_insync_replicas, 0),
+                registration: new_partition(image, replicas, &configs, 0),
                 unclean: false,
             }),
     );
@@ -198,7 +199,7 @@ fn created(create: &CreateTopic, partitions: u32, replicas: usize) -> CommandOut
 fn new_partition(
     image: &ClusterImage,
     replicas: Vec<BrokerId>,
-    min_insync_replicas: u32,
+    configs: &TopicConfigs,
     created_ms: i64,
 ) -> PartitionRegistration {
     let has_sick = replicas.iter().any(|id| image.sickness(*id).is_some());
@@ -207,9 +208,9 @@ fn new_partition(
         elr: Vec::new(),
         leader: replicas.first().copied(),
         last_known_leader: None,
-        leader_epoch: LeaderEpoch(0),
+        leader_epoch: configs.first_epoch(),
         partition_epoch: PartitionEpoch(0),
-        min_insync_replicas,
+        min_insync_replicas: configs.min_insync_replicas(replicas.len() as u32),
         created_ms,
         reassignment: None,
         removed: Vec::new(),
@@ -346,14 +347,13 @@ pub(super) fn add_partitions(image: &ClusterImage, add: &AddPartitions) -> Decis
     }
     check_partition_room(image, name, topic.creator.as_ref(), add.total - present)?;
     let placed = place_added(image, topic, add)?;
-    let minimum = topic.configs.min_insync_replicas(topic.partitions[0].factor());
     let new = placed.into_iter().zip(present..);
     let changes = new.map(|(replicas, index)| Change::Partition {
         partition: TopicIdPartition {
             topic_id: topic.id,
             partition: PartitionIndex(index),
         },
-        registration: new_partition(image, replicas, minimum, add.now_ms.max(1)),
+        registration: new_partition(image, replicas, &topic.configs, add.now_ms.max(1)),
         unclean: false,
     });
     Ok((changes.collect(), added))

@@ -8,6 +8,7 @@ use axum::extract::State;
 use axum::http::Extensions;
 use serde_json::{Value, json};
 use tidelog_client::{AclOperation, Mirror};
+use tidelog_toolkit::lag::lag_of;
 use tidelog_toolkit::verdict::{Severity, bucket, headline, queues};
 use tidelog_types::UserName;
 
@@ -16,7 +17,6 @@ use super::{Answer, brokers};
 use crate::Logins;
 use crate::history::tenths;
 use crate::sessions::Session;
-use crate::snapshot::lag_of;
 use crate::state::Console;
 
 /// Number of rows in each short list of the overview.

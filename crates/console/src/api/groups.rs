@@ -3,23 +3,16 @@
 use std::collections::BTreeMap;
 
 use axum::Json;
-use futures::future::join_all;
 use serde::Serialize;
 use serde_json::json;
-use tidelog_client::{ErrorCode, GroupDescription, HistoryQuery, TopicId};
-use tidelog_toolkit::lag::{self, partitions_of, readable};
+use tidelog_client::{ErrorCode, GroupDescription, HistoryQuery};
+use tidelog_toolkit::lag::{self, TopicFigures, known_lag_of, lag_of, partitions_of, readable};
 
 use super::Answer;
 use super::input::{PathParts, Query};
-use super::records::TopicSource;
 use crate::error::ApiError;
 use crate::history::{Histories, tenths};
-use crate::records::sweep::first_from;
 use crate::sessions::Session;
-use crate::snapshot::{BROKER_TIMEOUT, lag_of};
-
-/// Number of the most lagging partitions in which the oldest unread record is looked up.
-const OLDEST_LOOKUPS: usize = 3;
 
 pub(super) async fn list(session: Session, query: Query) -> Answer {
     let listing = query.listing(&["name", "lag", "members"])?;
@@ -43,12 +36,12 @@ pub(super) async fn list(session: Session, query: Query) -> Answer {
         },
     )
     .await;
-    let rows = rows.iter().enumerate().map(|(at, (group, lag))| {
+    let rows = rows.iter().enumerate().map(|(at, (group, _))| {
         json!({
             "name": group.group_id,
             "state": group.state,
             "members": group.members,
-            "lag": lag,
+            "lag": known_lag_of(group),
             "last_hour": histories.sum(|history| history.groups.get(at)).outline(),
         })
     });
@@ -63,8 +56,6 @@ pub(super) async fn list(session: Session, query: Query) -> Answer {
 struct Progress<'a> {
     #[serde(flatten)]
     offsets: lag::Progress,
-    #[serde(skip)]
-    topic_id: Option<TopicId>,
     member: Option<&'a str>,
 }
 
@@ -89,11 +80,6 @@ pub(super) async fn describe(session: Session, PathParts(name): PathParts<String
     query.allow(&[])?;
     let (group, snapshot) = tokio::try_join!(find(&session, &name), session.snapshot())?;
     let bounds = readable(&session.admin(), partitions_of(&group)).await;
-    let committed: BTreeMap<_, _> = group
-        .offsets
-        .iter()
-        .map(|offset| (&offset.partition, offset))
-        .collect();
     let owners = group.members.iter().flat_map(|member| {
         member
             .assigned
@@ -102,16 +88,15 @@ pub(super) async fn describe(session: Session, PathParts(name): PathParts<String
     });
     let owners: BTreeMap<_, _> = owners.collect();
     let progress = |offsets: lag::Progress| Progress {
-        topic_id: committed
-            .get(&offsets.partition)
-            .and_then(|commit| commit.topic_id),
         member: owners.get(&offsets.partition).copied(),
         offsets,
     };
     let partitions: Vec<_> = lag::progress(&group, &bounds).into_iter().map(progress).collect();
-    let mut lags: BTreeMap<Option<&str>, u64> = BTreeMap::new();
+    let mut lags: BTreeMap<Option<&str>, Vec<Option<u64>>> = BTreeMap::new();
     for partition in &partitions {
-        *lags.entry(partition.member).or_default() += partition.offsets.lag.unwrap_or(0);
+        lags.entry(partition.member)
+            .or_default()
+            .push(partition.offsets.lag);
     }
     let members = group.members.iter().map(|member| {
         json!({
@@ -119,7 +104,7 @@ pub(super) async fn describe(session: Session, PathParts(name): PathParts<String
             "client_id": member.client_id,
             "host": member.client_host,
             "partitions": member.assigned.len(),
-            "lag": lags.get(&Some(member.member_id.as_str())).unwrap_or(&0),
+            "lag": lag::sum(lags.get(&Some(member.member_id.as_str())).into_iter().flatten().copied()),
         })
     });
     let members: Vec<_> = members.collect();
@@ -138,46 +123,23 @@ pub(super) async fn describe(session: Session, PathParts(name): PathParts<String
     });
     let uncommitted: Vec<_> = uncommitted.collect();
     let load = snapshot.groups.iter().find(|load| load.group_id == name);
-    let oldest_unread = oldest_unread(&session, &partitions).await;
+    let topics: Vec<_> = load
+        .iter()
+        .flat_map(|load| &load.topics)
+        .map(TopicFigures::from)
+        .collect();
     Ok(Json(json!({
         "name": group.group_id,
         "state": group.state,
-        "lag": lags.values().sum::<u64>(),
+        "lag": lag::sum(lags.values().flatten().copied()),
         "grows_since": load.and_then(|load| load.grows_since_ms),
         "growth_per_second": load.map_or(0.0, |load| tenths(load.growth_per_second)),
-        "oldest_unread": oldest_unread,
+        "oldest_unread": topics.iter().filter_map(|topic| topic.oldest_appended).min(),
+        "topics": topics,
         "uncommitted": uncommitted,
         "members": members,
         "partitions": partitions,
     })))
-}
-
-/// Returns the timestamp of the oldest unread record in the most lagging partitions, if the caller
-/// may read them.
-async fn oldest_unread(session: &Session, partitions: &[Progress<'_>]) -> Option<i64> {
-    let mut lagging: Vec<_> = partitions
-        .iter()
-        .filter(|partition| partition.offsets.lag > Some(0))
-        .collect();
-    lagging.sort_by_key(|partition| std::cmp::Reverse(partition.offsets.lag));
-    let mut lookups = Vec::new();
-    for progress in lagging.into_iter().take(OLDEST_LOOKUPS) {
-        lookups.push(async move {
-            let next = progress.offsets.end? - progress.offsets.lag?;
-            let partition = &progress.offsets.partition;
-            let source = TopicSource::new(session, partition.topic.clone(), progress.topic_id?);
-            let reading = first_from(&source, (partition.partition.0, next), |record, _| {
-                Some(record.timestamp_ms)
-            });
-            tokio::time::timeout(BROKER_TIMEOUT, reading).await.ok()?.ok()?
-        });
-    }
-    join_all(lookups)
-        .await
-        .into_iter()
-        .flatten()
-        .filter(|ms| *ms >= 0)
-        .min()
 }
 
 /// Deletes a group without members, and its offsets.

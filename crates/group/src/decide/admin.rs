@@ -76,10 +76,42 @@ pub(super) fn delete_offsets(
             }),
         }
     }
+    records.extend(given_up(context, group, partitions, (&records, &failures)));
     Decision {
         is_splittable: true,
         ..commit::reply(request, records, Ok(failures))
     }
+}
+
+/// Returns the tombstones of the named topics in which the group has no offset left. Kafka Connect
+/// resets a sink in this way, and expects it to begin like a new one.
+fn given_up(
+    context: Context<'_>,
+    group: &GroupId,
+    named: &[(TopicName, PartitionIndex)],
+    (deletions, failures): (&[Record], &[CommitFailure]),
+) -> Vec<Record> {
+    let mut left: BTreeSet<_> = context.state.offsets(group).map(|(id, _)| *id).collect();
+    for record in deletions {
+        if let Record::Offset { partition, .. } = record {
+            left.remove(partition);
+        }
+    }
+    let kept: BTreeSet<_> = left
+        .iter()
+        .filter_map(|id| context.topics.name(id.topic_id))
+        .collect();
+    let refused: BTreeSet<_> = failures.iter().map(|failure| &failure.topic).collect();
+    let names: BTreeSet<_> = named.iter().map(|(name, _)| name).collect();
+    let is_given_up = |name: &&TopicName| {
+        !kept.contains(name) && !refused.contains(name) && context.state.topic_use(group, name).is_some()
+    };
+    let tombstone = |topic: &TopicName| Record::Topic {
+        group: group.clone(),
+        topic: topic.clone(),
+        value: None,
+    };
+    names.into_iter().filter(is_given_up).map(tombstone).collect()
 }
 
 /// Returns the topics that the group's members subscribe to. `None` if they cannot be determined.
@@ -95,18 +127,25 @@ fn read_topics(context: Context<'_>, id: &GroupId, group: &Group) -> Option<BTre
     Some(read)
 }
 
+/// Returns the records that delete a group's offsets and its uses of topics.
+pub(super) fn tombstones_of_positions(state: &State, group: &GroupId) -> Vec<Record> {
+    let offsets = state.offsets(group).map(|(partition, _)| Record::Offset {
+        group: group.clone(),
+        partition: *partition,
+        value: None,
+    });
+    let uses = state.topic_uses(group).map(|(topic, _)| Record::Topic {
+        group: group.clone(),
+        topic: topic.clone(),
+        value: None,
+    });
+    offsets.chain(uses).collect()
+}
+
 /// Returns the records that delete an empty group. The group's own tombstone comes last, so that
 /// the deletion can be retried if only some records were written.
 fn tombstones(state: &State, group: &GroupId) -> Vec<Record> {
-    let offset = |partition| Record::Offset {
-        group: group.clone(),
-        partition,
-        value: None,
-    };
-    let mut records: Vec<Record> = state
-        .offsets(group)
-        .map(|(partition, _)| offset(*partition))
-        .collect();
+    let mut records = tombstones_of_positions(state, group);
     let is_classic = state.group(group).is_some_and(|known| known.classic().is_some());
     records.extend(is_classic.then(|| Record::Classic {
         group: group.clone(),

@@ -1,9 +1,12 @@
 //! Committing offsets, fenced by member epoch (G13).
 
+use std::collections::BTreeMap;
+
 use tidelog_types::limits::{MAX_COMMIT_METADATA_BYTES, MAX_OFFSET_METADATA_BYTES};
 use tidelog_types::mutant::{self, Mutant};
-use tidelog_types::{ErrorCode, GroupId, Offset, Refusal, TopicIdPartition};
+use tidelog_types::{ErrorCode, GroupId, Offset, Refusal, SkipReason, TopicIdPartition};
 
+use super::uses::Uses;
 use super::{Context, classic, transaction};
 use crate::classic::ClassicGroups;
 use crate::command::{CommitFailure, Decision, Effect, OffsetPermit, OffsetToCommit, Reply};
@@ -46,7 +49,12 @@ pub(super) fn decide(
     let checked = check_sizes(offsets)
         .and_then(|()| permit.map_or(Ok(()), |permit| transaction::check_permit(context, permit)))
         .and_then(|()| may_commit())
-        .and_then(|()| check_group_count(context, group, offsets));
+        .and_then(|()| check_group_count(context, group, offsets))
+        .and_then(|()| {
+            // The transaction must abort, because its output would come again.
+            let stale = permit.and_then(|_| offsets.iter().find(|one| is_stale(context, group, one)));
+            stale.map_or(Ok(()), |stale| Err(errors::replaced_topic(&stale.topic)))
+        });
     if let Err(error) = checked {
         return reply(request, Vec::new(), Err(error));
     }
@@ -61,7 +69,9 @@ pub(super) fn decide(
             .group(group)
             .and_then(|group: &Group| group.owner(partition))
     };
-    for wanted in offsets {
+    // A stale offset is acknowledged. Kafka's clients take any refusal for a reason to retry it, or
+    // to give up the partitions of all topics.
+    for wanted in offsets.iter().filter(|one| !is_stale(context, group, one)) {
         match check_offset(context, wanted, owning.map(|(member, _)| member), &owner) {
             Ok(partition) => {
                 let value = wanted.offset.map(|offset| CommittedOffset {
@@ -70,6 +80,8 @@ pub(super) fn decide(
                     leader_epoch: wanted.leader_epoch,
                     metadata: wanted.metadata.clone(),
                     committed_ms: context.now.wall_ms,
+                    is_observed: false,
+                    moved_ms: unchanged_since(context, (group, partition), offset),
                 });
                 transaction::commit(context.state, (group, partition), (value, permit), &mut records);
             }
@@ -105,6 +117,67 @@ pub(super) fn decide(
         classic: renewed,
         ..reply(request, records, Ok(failures))
     }
+}
+
+/// Commits a tool's offsets, and counts the records that they pass.
+pub(super) fn reset(
+    context: Context<'_>,
+    request: RequestId,
+    group: &GroupId,
+    offsets: &[OffsetToCommit],
+) -> Decision {
+    let mut decision = decide(context, request, group, (None, None), (offsets, None));
+    let positions = context.positions(group);
+    let mut uses = Uses::new(context, &positions);
+    // A commit may repeat a partition, and its last offset counts.
+    let set = decision.records.iter().filter_map(|record| match record {
+        Record::Offset { partition, value, .. } => Some((*partition, value.as_ref()?.offset)),
+        _ => None,
+    });
+    for (partition, to) in set.collect::<BTreeMap<_, _>>() {
+        let from = positions.of(partition).offset().filter(|from| *from < to);
+        let name = context.topics.name(partition.topic_id);
+        if let Some((from, name)) = from.zip(name).filter(|_| context.topics.has_positions) {
+            uses.skip(name, SkipReason::Reset, to.distance_from(from));
+        }
+    }
+    decision.records.extend(uses.into_records());
+    decision
+}
+
+/// True if an offset without a topic id comes from an earlier topic of its name.
+fn is_stale(context: Context<'_>, group: &GroupId, wanted: &OffsetToCommit) -> bool {
+    let Context { topics, state, .. } = context;
+    let Some(topic_id) = topics.get(&wanted.topic).map(|topic| topic.id) else {
+        return false;
+    };
+    let classic = context.classic.with_members(group);
+    let assigned = classic.and_then(|classic| classic.topic_ids.get(&wanted.topic));
+    // Some clients send the epoch 0 for none, so an old epoch counts only just after the change.
+    let has_old_epoch = || {
+        let first = topics.first_epochs.get(&topic_id).copied();
+        let partition = wanted.partition;
+        wanted
+            .leader_epoch
+            .zip(first)
+            .is_some_and(|(epoch, first)| epoch < first)
+            && topics.is_young(TopicIdPartition { topic_id, partition }, context.now.wall_ms)
+            && state
+                .topic_use(group, &wanted.topic)
+                .is_some_and(|used| used.topic_id != topic_id)
+    };
+    wanted.topic_id.is_none() && (assigned.is_some_and(|id| *id != Some(topic_id)) || has_old_epoch())
+}
+
+/// Returns the time of the first commit of this offset, if it is stored already.
+fn unchanged_since(
+    context: Context<'_>,
+    (group, partition): (&GroupId, TopicIdPartition),
+    offset: Offset,
+) -> Option<i64> {
+    let old = context.state.offset(group, partition);
+    let old = old.filter(|old| old.offset == offset && context.topics.has_positions)?;
+    Some(old.moved_ms())
 }
 
 /// Returns the member id and the epoch to use when validating the member's request for

@@ -5,25 +5,29 @@ mod admin;
 mod classic;
 mod commit;
 mod draft;
+mod expiry;
 mod join;
 mod lease;
+mod observe;
 mod poll;
 mod stream;
 mod transaction;
 mod upkeep;
+mod uses;
 
 pub(crate) use commit::{check_committer, effective_epoch};
-pub(crate) use upkeep::has_anything_expired;
+pub(crate) use expiry::{expired_since, is_crowded};
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tidelog_coordinator::Now;
-use tidelog_types::{ProducerId, TransactionNumber};
+use tidelog_types::{GroupId, ProducerId, TransactionNumber};
 
 use crate::classic::ClassicGroups;
 use crate::command::{Command, Decision};
 use crate::config::GroupConfig;
+use crate::positions::Positions;
 use crate::sessions::Sessions;
 use crate::state::State;
 use crate::topics::Topics;
@@ -44,6 +48,12 @@ pub(crate) struct Context<'a> {
     /// The time of the last decision that had records.
     pub(crate) last_write: Option<Duration>,
     pub(crate) now: Now,
+}
+
+impl<'a> Context<'a> {
+    pub(crate) fn positions(self, group: &'a GroupId) -> Positions<'a> {
+        Positions::new(self.state, self.topics, group, self.now.wall_ms)
+    }
 }
 
 /// Decides one command.
@@ -94,6 +104,16 @@ pub(crate) fn decide(context: Context<'_>, command: &Command) -> Decision {
             let member = (member.as_ref(), instance_id.as_ref());
             commit::decide(context, *request, group, member, (offsets, None))
         }
+        Command::Reset {
+            request,
+            group,
+            offsets,
+        } => commit::reset(context, *request, group, offsets),
+        Command::Observe {
+            request,
+            group,
+            observations,
+        } => observe::decide(context, *request, group, observations),
         Command::CommitPending {
             request,
             group,
@@ -115,7 +135,8 @@ pub(crate) fn decide(context: Context<'_>, command: &Command) -> Decision {
         Command::Expire { group, members } => upkeep::expire_members(context, group, members),
         Command::Assign { group } => upkeep::assign(context, group),
         Command::TopicsChanged { group } => upkeep::topics_changed(context, group),
+        Command::TopicsUsed { group } => uses::renew(context, group),
         Command::TopicRestored { group } => classic::rebalance(context, group),
-        Command::ExpireOffsets { group } => upkeep::expire_offsets(context, group),
+        Command::ExpireOffsets { group } => expiry::decide(context, group),
     }
 }

@@ -1,9 +1,9 @@
-//! Background decisions: member timeouts, topic changes and offset expiry.
+//! Background decisions: member timeouts and topic changes.
 
 use tidelog_types::{ErrorCode, GroupId, Refusal, TopicIdPartition};
 
-use super::Context;
 use super::draft::Draft;
+use super::{Context, classic};
 use crate::command::Decision;
 use crate::ids::MemberId;
 use crate::record::{CommittedOffset, Record};
@@ -39,6 +39,10 @@ pub(super) fn assign(context: Context<'_>, group: &GroupId) -> Decision {
 /// recent as this broker's election as leader, so it cannot predate a topic for which an earlier
 /// leader accepted commits.
 pub(super) fn topics_changed(context: Context<'_>, group: &GroupId) -> Decision {
+    // This leaves `TopicsSeen` to the command's next run.
+    if let Some(decision) = classic::follow_topics(context, group) {
+        return decision;
+    }
     let mut draft = Draft::new(context, group);
     if draft.group.members().next().is_some() {
         draft.assign();
@@ -68,70 +72,6 @@ fn offsets_of_deleted_topics(context: Context<'_>, group: &GroupId) -> Vec<Recor
         value: None,
     };
     gone.map(removal).collect()
-}
-
-pub(super) fn expire_offsets(context: Context<'_>, group: &GroupId) -> Decision {
-    let mut records: Vec<Record> = Vec::new();
-    let mut kept = 0_usize;
-    for (partition, committed) in context.state.offsets(group) {
-        if has_expired(context, group, committed) {
-            records.push(Record::Offset {
-                group: group.clone(),
-                partition: *partition,
-                value: None,
-            });
-        } else {
-            kept += 1;
-        }
-    }
-    if kept == 0
-        && group_is_old(context, group)
-        && let Some(known) = context.state.group(group)
-    {
-        records.extend(known.classic().map(|_| Record::Classic {
-            group: group.clone(),
-            value: None,
-        }));
-        records.push(Record::Group {
-            group: group.clone(),
-            value: None,
-        });
-    }
-    Decision {
-        records,
-        is_splittable: true,
-        ..Decision::default()
-    }
-}
-
-/// True if [`expire_offsets`] would remove anything from the group.
-pub(crate) fn has_anything_expired(context: Context<'_>, group: &GroupId) -> bool {
-    let mut offsets = context.state.offsets(group).peekable();
-    if offsets.peek().is_none() {
-        return group_is_old(context, group);
-    }
-    offsets.any(|(_, committed)| has_expired(context, group, committed))
-}
-
-/// True if the retention time has passed both since the group became empty *and* since the offset
-/// was committed. Uses the timestamps in the log.
-fn has_expired(context: Context<'_>, group: &GroupId, committed: &CommittedOffset) -> bool {
-    let retention_ms = context.config.offsets_retention.as_millis() as i64;
-    group_is_old(context, group) && context.now.wall_ms >= committed.committed_ms.saturating_add(retention_ms)
-}
-
-fn group_is_old(context: Context<'_>, group: &GroupId) -> bool {
-    let retention_ms = context.config.offsets_retention.as_millis() as i64;
-    match context.state.group(group) {
-        _ if context.state.pending().has_group(group) => false,
-        None => true,
-        Some(_) if context.classic.with_members(group).is_some() => false,
-        Some(group) if group.member_count() > 0 => false,
-        Some(group) => group
-            .value()
-            .empty_since_ms
-            .is_some_and(|since| context.now.wall_ms >= since.saturating_add(retention_ms)),
-    }
 }
 
 fn removed(context: Context<'_>, group: &GroupId, member: &MemberId) -> Refusal {

@@ -178,7 +178,7 @@ fn restored_topic_starts_a_rebalance() {
 fn member_that_left_is_not_described() {
     let mut bench = Bench::with_two();
     let members = |bench: &Bench| {
-        let described = bench.coordinator.describe(&group_id()).unwrap();
+        let described = bench.coordinator.describe(&group_id(), 0).unwrap();
         let members = described.members.iter().map(|member| member.member.clone());
         assert_eq!(described.classic.unwrap().members.len(), members.len());
         members.collect::<Vec<_>>()

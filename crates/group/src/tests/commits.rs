@@ -133,7 +133,7 @@ fn empty_group_accepts_standalone_commit() {
     bench.commit(None, &[("t1", 0, 3)]);
     bench.commit(None, &[("t1", 0, 2)]);
     assert_eq!(bench.committed(p(1, 0)), Some(2), "a reset may go back");
-    let description = bench.coordinator.describe(&group_id()).unwrap();
+    let description = bench.coordinator.describe(&group_id(), 0).unwrap();
     assert_eq!(
         (description.phase, description.offsets.len()),
         (GroupPhase::Empty, 1)

@@ -34,7 +34,7 @@ fn partition_moves_only_after_release() {
         [assign(1, 3, 2, &[p(1, 0)]), assign(2, 2, 2, &[p(1, 1)])]
     );
     assert_eq!(
-        bench.coordinator.describe(&group_id()).unwrap().phase,
+        bench.coordinator.describe(&group_id(), 0).unwrap().phase,
         GroupPhase::Stable
     );
 }
@@ -73,11 +73,11 @@ fn nothing_is_sent_before_replication() {
     // A response that depends on unreplicated records waits for them, even if it writes nothing
     // itself.
     assert_eq!(bench.heartbeat(1, 1), []);
-    assert!(bench.coordinator.describe(&group_id()).is_err());
+    assert!(bench.coordinator.describe(&group_id(), 0).is_err());
     let effects = bench.replicate();
     assert_eq!(effects.len(), 3);
     assert_eq!(effects[0], joined(1, 1, 1));
-    assert!(bench.coordinator.describe(&group_id()).is_ok());
+    assert!(bench.coordinator.describe(&group_id(), 0).is_ok());
 }
 
 #[test]
@@ -462,7 +462,7 @@ fn compacted_log_replays_in_any_order() {
         Record::Creator { .. } => "creator".to_owned(),
         Record::Classic { .. } => "classic".to_owned(),
         Record::Offset { partition, .. } => format!("o{partition}"),
-        Record::Pending { .. } => unreachable!("no transaction has offsets"),
+        Record::Pending { .. } | Record::Topic { .. } => unreachable!("this test has no such record"),
     };
     for (record, _) in &bench.log {
         newest.retain(|earlier| key(earlier) != key(record));

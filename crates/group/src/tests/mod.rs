@@ -4,12 +4,15 @@ mod classic;
 mod classic_misbehavior;
 mod classic_random;
 mod commits;
+mod holds;
 mod interests;
 mod leases;
 mod members;
 #[cfg(feature = "mutants")]
 mod mutants;
 mod polled;
+mod positions;
+mod progress;
 mod random;
 mod shares;
 mod storms;
@@ -97,16 +100,21 @@ pub(crate) struct Bench {
     pub(crate) is_busy: bool,
     pub(crate) now: Now,
     pub(crate) topics: Arc<Topics>,
+    config: GroupConfig,
 }
 
 impl Bench {
     pub(crate) fn new(counts: &[u32]) -> Self {
+        Self::with_config(counts, GroupConfig::default())
+    }
+
+    pub(crate) fn with_config(counts: &[u32], config: GroupConfig) -> Self {
         let now = Now {
             monotonic: Duration::from_secs(1000),
             wall_ms: 1_000_000,
         };
         let topics = topics(counts);
-        let mut coordinator = Coordinator::new(GroupConfig::default(), Arc::clone(&topics));
+        let mut coordinator = Coordinator::new(config.clone(), Arc::clone(&topics));
         coordinator.start(Offset::ZERO, now);
         Self {
             coordinator,
@@ -116,6 +124,7 @@ impl Bench {
             is_busy: false,
             now,
             topics,
+            config,
         }
     }
 
@@ -174,7 +183,7 @@ impl Bench {
     /// Replaces the coordinator with one that has only the replicated records.
     pub(crate) fn fail_over(&mut self) {
         self.log.truncate(self.high_watermark.0 as usize);
-        let mut next = Coordinator::new(GroupConfig::default(), Arc::clone(&self.topics));
+        let mut next = Coordinator::new(self.config.clone(), Arc::clone(&self.topics));
         for (record, _) in &self.log {
             next.replay(record);
         }

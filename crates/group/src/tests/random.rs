@@ -404,7 +404,7 @@ impl World {
                 self.act(n);
             }
         }
-        let description = self.bench.coordinator.describe(&group_id()).unwrap();
+        let description = self.bench.coordinator.describe(&group_id(), 0).unwrap();
         assert_eq!(description.phase, GroupPhase::Stable);
         let owned: usize = self.clients.values().map(|client| client.owned.len()).sum();
         assert_eq!(owned, self.grown as usize);

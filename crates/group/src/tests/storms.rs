@@ -20,7 +20,7 @@ fn crowd() -> Bench {
 }
 
 fn phase(bench: &Bench) -> GroupPhase {
-    bench.coordinator.describe(&group_id()).unwrap().phase
+    bench.coordinator.describe(&group_id(), 0).unwrap().phase
 }
 
 fn epochs(bench: &Bench) -> Vec<MemberEpoch> {

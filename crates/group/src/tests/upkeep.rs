@@ -166,7 +166,7 @@ fn topic_deletion_reassigns_and_deletes_offsets_separately() {
 
 #[test]
 fn only_offset_and_group_deletions_are_splittable() {
-    let mut bench = Bench::new(&[1]);
+    let mut bench = with_a_week_of_retention(&[1]);
     bench.join(1, join(1));
     let is_splittable = |bench: &Bench, command| {
         let decision = bench.coordinator.decide(&command, bench.now);
@@ -210,9 +210,17 @@ fn only_offset_and_group_deletions_are_splittable() {
     assert!(is_splittable(&bench, expire_offsets));
 }
 
+fn with_a_week_of_retention(counts: &[u32]) -> Bench {
+    let config = GroupConfig {
+        offsets_retention: Some(7 * DAY),
+        ..GroupConfig::default()
+    };
+    Bench::with_config(counts, config)
+}
+
 #[test]
-fn offsets_expire_a_week_after_the_group_became_empty() {
-    let mut bench = Bench::new(&[1]);
+fn set_retention_counts_from_when_the_group_became_empty() {
+    let mut bench = with_a_week_of_retention(&[1]);
     bench.join(1, join(1));
     bench.commit(Some((1, 1)), &[("t1", 0, 3)]);
     for _ in 0..(10 * 24 * 60 * 2) {
@@ -243,8 +251,8 @@ fn offsets_expire_a_week_after_the_group_became_empty() {
 }
 
 #[test]
-fn standalone_commit_expires_after_one_week() {
-    let mut bench = Bench::new(&[2]);
+fn set_retention_counts_from_a_standalone_commit() {
+    let mut bench = with_a_week_of_retention(&[2]);
     bench.commit(None, &[("t1", 0, 3)]);
     bench.pass(DAY * 6);
     bench.commit(None, &[("t1", 1, 3)]);
@@ -285,7 +293,7 @@ fn deleted_topic_keeps_offsets_until_purged() {
 }
 
 #[test]
-fn partitions_newer_than_group_start_at_log_start() {
+fn below_level_7_partitions_newer_than_the_group_are_new() {
     let mut bench = Bench::new(&[2]);
     bench.join(1, join(1));
     let created_ms = bench.now.wall_ms;
@@ -298,8 +306,14 @@ fn partitions_newer_than_group_start_at_log_start() {
         Topics::new([(name("t1"), topic)]).with_added(added)
     };
     bench.show(grown(created_ms + 1));
-    let asked = [p(1, 0), p(1, 2), p(1, 3)];
-    let newer = |bench: &Bench| bench.coordinator.newer_than(&group_id(), &asked);
+    let (asked, group) = ([p(1, 0), p(1, 2), p(1, 3)], group_id());
+    let newer = |bench: &Bench| {
+        let positions = bench.coordinator.positions(&group, 0);
+        let new = asked
+            .iter()
+            .filter(|id| positions.of(**id) == crate::positions::Position::New);
+        new.copied().collect::<BTreeSet<_>>()
+    };
     assert_eq!(newer(&bench), set(&[p(1, 2), p(1, 3)]));
     let epoch = bench.coordinator.latest().group(&group_id()).unwrap();
     let epoch = epoch.member_epoch(&member_id(1)).0;

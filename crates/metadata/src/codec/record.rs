@@ -55,6 +55,7 @@ pub(crate) fn to_message(change: &Change) -> pb::ClusterRecord {
             retention_chosen: configs.is_retention_chosen(),
             was_held: configs.was_held(),
             renamed_ms: configs.renamed_ms(),
+            first_epoch: configs.first_epoch().0,
             mirror: configs.mirror_mark().map(mirror::mark_to),
             creator: creator.as_ref().map(ToString::to_string),
             deletion: deletion.map(|deletion| pb::TopicDeletion {
@@ -84,6 +85,7 @@ pub(crate) fn to_message(change: &Change) -> pb::ClusterRecord {
             unclean: _,
         } => Record::Partition(partition_to(*partition, registration)),
         Change::NextProducerId(id) => Record::NextProducerId(id.0),
+        Change::FirstEpoch(epoch) => Record::FirstEpoch(epoch.0),
         Change::SecuritySet(entry) => Record::Security(security::entry_to(entry)),
         Change::Mirrors(mirrors) => Record::Mirrors(mirror::record_to(mirrors)),
         &Change::MoveRate(bytes_per_second) => Record::MoveRate(pb::MoveRate { bytes_per_second }),
@@ -157,6 +159,7 @@ pub(crate) fn check(changes: &[Change]) -> Result<(), DecodeError> {
             | Change::FeatureLevel(_)
             | Change::Broker(_)
             | Change::NextProducerId(_)
+            | Change::FirstEpoch(_)
             | Change::SecuritySet(_)
             | Change::MoveRate(_)
             | Change::Mirrors(_)
@@ -186,6 +189,7 @@ pub(crate) fn from_message(message: pb::ClusterRecord) -> Result<StoredRecord, D
                     .with_chosen_retention(topic.retention_chosen)
                     .with_former_hold(topic.was_held)
                     .with_renamed_ms(topic.renamed_ms)
+                    .with_first_epoch(LeaderEpoch(topic.first_epoch))
                     .with_mirror(topic.mirror.map(mirror::mark_from).transpose()?),
                 deletion: topic.deletion.map(|deletion| Deletion {
                     deleted_ms: deletion.deleted_ms,
@@ -207,6 +211,7 @@ pub(crate) fn from_message(message: pb::ClusterRecord) -> Result<StoredRecord, D
                 }
             }
             Record::NextProducerId(id) => Change::NextProducerId(ProducerId(id)),
+            Record::FirstEpoch(epoch) => Change::FirstEpoch(LeaderEpoch(epoch)),
             Record::Security(record) => Change::SecuritySet(security::entry_from(record)?),
             Record::Queue(record) => Change::Queue(Arc::new(queue::image_from(record)?)),
             Record::Bucket(record) => Change::Bucket(Arc::new(bucket::decode_record(record)?)),

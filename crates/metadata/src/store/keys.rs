@@ -59,6 +59,7 @@ pub(super) enum StateKey {
     ClusterId,
     ImageIndex,
     NextProducerId,
+    FirstEpoch,
     FeatureLevel,
     MoveRate,
     Mirrors,
@@ -97,6 +98,7 @@ impl StateKey {
             Self::MoveRate => vec![0x06],
             Self::Voters => vec![0x07],
             Self::Lineage => vec![0x0c],
+            Self::FirstEpoch => vec![0x0d],
             Self::RemovedBroker(id) => [&[0x08][..], &id.to_be_bytes()].concat(),
             Self::Broker(id) => [&[0x10][..], &id.to_be_bytes()].concat(),
             Self::Topic(id) => [&[0x20][..], id.as_bytes()].concat(),
@@ -151,6 +153,7 @@ impl StateKey {
             }
             Change::Partition { partition, .. } => Self::Partition(*partition),
             Change::NextProducerId(_) => Self::NextProducerId,
+            Change::FirstEpoch(_) => Self::FirstEpoch,
             Change::SecuritySet(entry) => Self::Security(entry.key()),
             Change::RoutingSet(entry, _) => Self::Routing(entry.key()),
             Change::Queue(queue) => Self::Queue(queue.id),

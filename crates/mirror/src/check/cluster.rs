@@ -23,7 +23,6 @@ const OPERATIONS: [&str; 11] = [
     "alter-configs",
     "idempotent-write",
 ];
-const WEEK_MINUTES: u64 = 7 * 24 * 60;
 
 pub(super) async fn check(admin: &Admin, source: &mut Source, selection: &Selection, all: &mut Remarks) {
     let groups = all.seen("groups", source.groups().await).unwrap_or_default();
@@ -173,17 +172,6 @@ fn check_brokers(configs: &Configs, all: &mut Remarks) {
             "brokers",
             "consumers may read from followers",
             "plan for traffic between zones: here they read from leaders",
-        );
-    }
-    if get("offsets.retention.minutes")
-        .parse()
-        .is_ok_and(|minutes: u64| minutes > WEEK_MINUTES)
-    {
-        all.add(
-            Severity::Changes,
-            "brokers",
-            "they keep an idle group's offsets for over seven days",
-            "raise groups.offsets_retention_ms",
         );
     }
 }

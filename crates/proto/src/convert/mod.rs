@@ -4,4 +4,5 @@ mod bucket;
 mod connection;
 mod error;
 mod limit_use;
+mod progress;
 mod trouble;

@@ -42,8 +42,8 @@ impl Reference {
         let Extent { file, offset, bytes } = self.extent;
         let mut value = [VERSION; REFERENCE_BYTES];
         let numbers = [file, offset, bytes, self.last_delta, self.head_crc];
-        for (field, number) in value[1..].chunks_exact_mut(4).zip(numbers) {
-            field.copy_from_slice(&number.to_be_bytes());
+        for (field, number) in value[1..].as_chunks_mut().0.iter_mut().zip(numbers) {
+            *field = number.to_be_bytes();
         }
         value
     }

@@ -40,7 +40,7 @@ fn escape(bytes: &[u8]) -> Option<(char, usize)> {
         b'r' => '\r',
         b't' => '\t',
         _ => {
-            let units = bytes.chunks_exact(6).take(2).map_while(|unit| {
+            let units = bytes.as_chunks::<6>().0.iter().take(2).map_while(|unit| {
                 let digit = |sum: u16, byte: &u8| Some(16 * sum + char::from(*byte).to_digit(16)? as u16);
                 unit.strip_prefix(b"\\u")?.iter().try_fold(0, digit)
             });

@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tidelog_group::{ClassicMember, ClassicProtocol, ClassicValue};
 use tidelog_proto::storage::v1 as stored;
+use tidelog_types::TopicId;
 
 use super::{CodecError, damaged};
 
@@ -29,12 +30,17 @@ pub(super) fn encode(value: &ClassicValue) -> stored::OffsetsClassic {
             assignment: Bytes::copy_from_slice(assignment),
         }
     });
+    let topic_ids = value.topic_ids.iter().map(|(name, id)| {
+        let id = id.map(|id| Bytes::copy_from_slice(id.as_bytes()));
+        (name.to_string(), id.unwrap_or_default())
+    });
     stored::OffsetsClassic {
         protocol_type: value.protocol_type.to_string(),
         protocol: value.protocol.as_ref().map(ToString::to_string),
         leader: value.leader.as_ref().map(ToString::to_string),
         members: members.collect(),
         generation: value.generation,
+        topic_ids: topic_ids.collect(),
     }
 }
 
@@ -58,7 +64,10 @@ pub(super) fn decode(value: stored::OffsetsClassic) -> Result<ClassicValue, Code
         let id = member.member_id.parse().map_err(damaged)?;
         Ok((id, (Arc::new(value), Arc::from(&member.assignment[..]))))
     };
+    let topic_ids = value.topic_ids.iter();
+    let topic_ids = topic_ids.map(|(name, id)| Ok((name.parse().map_err(damaged)?, TopicId::from_slice(id))));
     Ok(ClassicValue {
+        topic_ids: Arc::new(topic_ids.collect::<Result<_, CodecError>>()?),
         generation: value.generation,
         protocol_type: value.protocol_type.into(),
         protocol: value.protocol.map(Into::into),

@@ -47,6 +47,8 @@ fn samples() -> Vec<(&'static str, Record)> {
     let committed = CommittedOffset {
         offset: Offset(1_234_567_890_123),
         is_beginning: false,
+        is_observed: false,
+        moved_ms: None,
         leader_epoch: Some(LeaderEpoch(4)),
         metadata: "note".to_owned(),
         committed_ms: 1_700_000_000_000,
@@ -140,6 +142,7 @@ fn classic_samples() -> Vec<(&'static str, Record)> {
         protocol: Some("range".into()),
         leader: Some(member.clone()),
         members: [(member, (Arc::new(value), Arc::from(&b"has orders"[..])))].into(),
+        topic_ids: Arc::default(),
     };
     vec![
         (
@@ -226,7 +229,7 @@ fn lease_flag_round_trips() {
 }
 
 #[test]
-fn committed_beginning_round_trips() {
+fn marks_of_a_commit_round_trip() {
     let record = Record::Offset {
         group: "inventory".parse().unwrap(),
         partition: TopicIdPartition {
@@ -236,6 +239,8 @@ fn committed_beginning_round_trips() {
         value: Some(CommittedOffset {
             offset: Offset::ZERO,
             is_beginning: true,
+            is_observed: true,
+            moved_ms: Some(3),
             leader_epoch: None,
             metadata: String::new(),
             committed_ms: 5,
@@ -290,6 +295,8 @@ fn pending_offset_keeps_its_stored_form() {
         offset: CommittedOffset {
             offset: Offset(5),
             is_beginning: false,
+            is_observed: false,
+            moved_ms: None,
             leader_epoch: None,
             metadata: String::new(),
             committed_ms: 0,
@@ -316,4 +323,42 @@ fn creator_keeps_its_stored_form() {
         (Bytes::from_static(key), Some(Bytes::from_static(value)))
     );
     assert_eq!(decode(key, Some(value)), Ok(Some(record)));
+}
+
+#[test]
+fn topic_use_keeps_its_stored_form() {
+    const KEY: &str = "0a0167520174";
+    const VALUE: &str = "0801523a0a1001010101010101010101010101010101100218012001280532080a047472696d1003\
+                         38064210020202020202020202020202020202024807";
+    let record = |value| Record::Topic {
+        group: "g".parse().unwrap(),
+        topic: "t".parse().unwrap(),
+        value,
+    };
+    let used = record(Some(Arc::new(TopicUse {
+        topic_id: topic(1),
+        older_partitions: 2,
+        is_subscribed: true,
+        has_committed: true,
+        used_ms: 5,
+        skipped: [("trim".to_owned(), 3)].into_iter().collect(),
+        lost_ms: Some(6),
+        deleted: Some((topic(2), 7)),
+    })));
+    let samples = [("used", used), ("gone", record(None))];
+    assert_matches_fixture(&samples, &format!("used {KEY} {VALUE}\ngone {KEY} -\n"));
+}
+
+#[test]
+fn topic_ids_of_a_classic_group_round_trip() {
+    let (_, mut record) = classic_samples().remove(0);
+    if let Record::Classic {
+        value: Some(value), ..
+    } = &mut record
+    {
+        let ids = [("orders", Some(topic(1))), ("deleted", None)];
+        Arc::make_mut(value).topic_ids = Arc::new(ids.map(|(name, id)| (name.parse().unwrap(), id)).into());
+    }
+    let (key, value) = encode(&record);
+    assert_eq!(decode(&key, value.as_deref()), Ok(Some(record)));
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use tidelog_cluster::image::ClusterImage;
 use tidelog_fair::Party;
+use tidelog_group::starts::Reader;
 use tidelog_types::{AclOperation, BrokerId, ErrorCode, Refusal, UserName};
 
 use super::authorizer::Authorizer;
@@ -138,6 +139,15 @@ impl Caller {
     pub fn party(&self) -> Party {
         self.principal
             .party(self.address.map(|address| (address, self.port).into()))
+    }
+
+    /// Returns the identity under which leaders note where this caller starts to read.
+    pub(in crate::service) fn reader(&self) -> Reader {
+        Reader {
+            user: self.principal.user().cloned(),
+            client_id: Arc::clone(&self.client_id),
+            host: self.host(),
+        }
     }
 
     /// Returns the caller's host, or an empty string if it is unknown.

@@ -6,6 +6,8 @@
 mod offsets;
 mod resets;
 mod rights;
+mod rounds;
+mod starting;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,9 +16,8 @@ use tidelog_cluster::image::ClusterImage;
 use tidelog_cluster::level;
 use tidelog_fair::{Cpu, Limit, Pool, Resources};
 use tidelog_group::{
-    ClassicRequest, ClassicResponse, Command, Coordinator, GroupConfig, GroupDescription, GroupSummary,
-    InstanceId, Join, MemberEpoch, MemberId, Poll, PollResponse, Reply, RequestId, StreamId, Subscription,
-    Topics,
+    ClassicRequest, ClassicResponse, Command, GroupConfig, GroupDescription, GroupSummary, InstanceId, Join,
+    MemberEpoch, MemberId, Poll, PollResponse, Reply, RequestId, StreamId, Subscription, Topics,
 };
 use tidelog_types::limits::MAX_PAGE_SIZE;
 use tidelog_types::printable::is_printable;
@@ -25,6 +26,7 @@ use tidelog_types::{
     coordinator_partition,
 };
 
+use crate::clock::machine_ms;
 use crate::coordinator::{leader, redirected};
 use crate::group::{GroupKind, Groups};
 use crate::service::access::Operation;
@@ -35,6 +37,7 @@ pub use crate::coordinator::{ReplicaLog, StateLog};
 pub use crate::group::MemberStream;
 pub use offsets::{GroupOffsets, PendingCommit};
 pub use rights::known_partitions;
+pub use rounds::GroupRounds;
 
 /// Maximum time that a commit or deletion waits for replication.
 pub const MAX_REPLICATION_WAIT: Duration = Duration::from_secs(10);
@@ -63,6 +66,8 @@ pub struct GroupService<L = ReplicaLog> {
     resets: Arc<resets::Resets>,
     /// `None` on a log that has no other replicas.
     succession: Option<Succession>,
+    /// `None` without partitions to read, in tests.
+    rounds: Option<Arc<GroupRounds>>,
 }
 
 impl<L> Clone for GroupService<L> {
@@ -74,6 +79,7 @@ impl<L> Clone for GroupService<L> {
             reads: self.reads.clone(),
             resets: Arc::clone(&self.resets),
             succession: self.succession.clone(),
+            rounds: self.rounds.clone(),
         }
     }
 }
@@ -128,6 +134,7 @@ impl<L: StateLog> GroupService<L> {
             reads: resources.pool(READS),
             resets: Arc::default(),
             succession: None,
+            rounds: None,
         }
     }
 
@@ -136,6 +143,19 @@ impl<L: StateLog> GroupService<L> {
     pub fn with_succession(mut self, succession: Succession) -> Self {
         self.succession = Some(succession);
         self
+    }
+
+    /// Gives the groups positions where their members begin, and keeps those within the logs.
+    #[must_use]
+    pub fn with_rounds(mut self, rounds: Arc<GroupRounds>) -> Self {
+        self.rounds = Some(rounds);
+        self
+    }
+
+    fn now_ms(&self) -> i64 {
+        self.rounds
+            .as_ref()
+            .map_or_else(machine_ms, |rounds| rounds.now_ms())
     }
 
     /// Decodes a request with a subscription. With a regular expression, that happens in the
@@ -406,8 +426,17 @@ impl<L: StateLog> GroupService<L> {
         tracing::trace!(%caller, %group, "describe group request");
         caller.authorize_group(Operation::Describe, group)?;
         let _turn = self.reads.take(&caller.party(), 1).await;
-        let read = self.groups.read(group, Coordinator::describe);
-        let mut description = self.redirecting(group, read).await?;
+        let now_ms = self.now_ms();
+        let read = || {
+            self.groups.read(group, move |coordinator, group| {
+                coordinator.describe(group, now_ms)
+            })
+        };
+        let mut description = self.redirecting(group, read()).await?;
+        let uncommitted = Vec::from_iter(description.uncommitted.iter().copied());
+        if !description.offsets.is_empty() && self.find_beginnings(group, &uncommitted).await.is_some() {
+            description = self.redirecting(group, read()).await?;
+        }
         rights::hide_topics(caller, &self.topics(), &mut description);
         Ok(description)
     }

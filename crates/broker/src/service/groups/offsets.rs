@@ -1,13 +1,17 @@
 //! Commits, reads and deletes a group's offsets.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
+use tidelog_group::positions::{Owner, Position};
+use tidelog_group::starts::Reader;
 use tidelog_group::{
-    Command, CommitFailure, InstanceId, NamedOffset, OffsetPermit, OffsetToCommit, Reply, RequestId, limits,
+    Command, CommitFailure, Coordinator, InstanceId, NamedOffset, OffsetPermit, OffsetToCommit, Reply,
+    RequestId, limits,
 };
 use tidelog_types::{
-    ErrorCode, GroupId, PartitionIndex, Refusal, TopicIdPartition, TopicName, TopicPartition,
+    ErrorCode, GroupId, Offset, PartitionIndex, Refusal, TopicIdPartition, TopicName, TopicPartition,
     coordinator_partition,
 };
 
@@ -24,15 +28,27 @@ const AUDITED_OFFSETS: usize = 1000;
 /// A group's position in its partitions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupOffsets {
-    /// The committed offsets.
+    /// The committed offsets, and those at which members began.
     pub committed: Vec<NamedOffset>,
-    /// Partitions that the group must read from the log start, whatever its reset policy. They were
-    /// added after the group was created, and have no committed offset yet.
+    /// Partitions that the group must read from the log start, whatever its reset policy. They have
+    /// no offset, and are newer than the group's use of their topic's name.
     pub from_log_start: BTreeSet<TopicIdPartition>,
     /// The requested topics that the caller may not describe.
     pub refused_topics: Vec<(TopicName, Refusal)>,
     /// The partitions whose offset a transaction may still change.
     pub unstable: BTreeSet<TopicIdPartition>,
+    /// The requested partitions that the caller owns as a member.
+    pub(super) owned: BTreeSet<TopicIdPartition>,
+    /// The requested partitions without a position.
+    unknown: Vec<TopicIdPartition>,
+    has_committed: bool,
+}
+
+pub(super) const fn id_of(offset: &NamedOffset) -> TopicIdPartition {
+    TopicIdPartition {
+        topic_id: offset.topic_id,
+        partition: offset.partition.partition,
+    }
 }
 
 /// A change of committed offsets that was queued at its coordinator.
@@ -52,11 +68,7 @@ impl GroupOffsets {
         let beginnings = self
             .committed
             .extract_if(.., |found| found.committed.is_beginning);
-        let begin = beginnings.map(|found| TopicIdPartition {
-            topic_id: found.topic_id,
-            partition: found.partition.partition,
-        });
-        self.from_log_start.extend(begin);
+        self.from_log_start.extend(beginnings.map(|found| id_of(&found)));
         self
     }
 }
@@ -113,9 +125,18 @@ impl<L: StateLog> GroupService<L> {
             let new = list(new);
             deed = Some(Box::pin(self.deed("group offsets set", group)).await.to(new));
         }
+        let is_reset = deed.is_some() && self.is_reset(caller, &offsets);
+        if is_reset {
+            Box::pin(self.count_before_reset(group, &offsets)).await;
+        }
         let command = |request| {
             let group = group.clone();
             match permit {
+                None if is_reset => Command::Reset {
+                    request,
+                    group,
+                    offsets,
+                },
                 None => Command::Commit {
                     request,
                     group,
@@ -229,33 +250,48 @@ impl<L: StateLog> GroupService<L> {
             let mut seen = BTreeSet::new();
             wanted.retain(|partition| seen.insert(*partition));
         }
-        let read = self.groups.read(&group, move |coordinator, group| {
-            let pending = coordinator.committed().pending().partitions(group);
-            let mut unstable: BTreeSet<_> = pending.collect();
-            if let Some(wanted) = &wanted {
-                unstable = wanted
-                    .iter()
-                    .copied()
-                    .filter(|one| unstable.contains(one))
-                    .collect();
-            }
-            let mut committed = coordinator.offsets(group, member.as_ref(), wanted.as_deref())?;
-            committed.extend(restorable.iter().filter_map(|(partition, id)| {
-                Some(NamedOffset {
-                    partition: partition.clone(),
-                    topic_id: id.topic_id,
-                    committed: coordinator.committed().offset(group, *id)?.clone(),
-                })
-            }));
-            Ok(GroupOffsets {
-                unstable,
-                committed,
-                from_log_start: coordinator.newer_than(group, wanted.as_deref().unwrap_or_default()),
-                refused_topics,
-            })
+        let query = Arc::new(Query {
+            member,
+            reader: caller.reader(),
+            wanted,
+            restorable,
+            now_ms: self.now_ms(),
         });
-        let mut offsets = self.redirecting(&group, read).await?;
+        let read = || {
+            let query = Arc::clone(&query);
+            self.redirecting(
+                &group,
+                self.groups
+                    .read(&group, move |coordinator, group| query.answer(coordinator, group)),
+            )
+        };
+        let mut offsets = read().await?;
+        if offsets.has_committed
+            && let Some(is_whole) = self.find_beginnings(&group, &offsets.unknown).await
+        {
+            offsets = read().await?;
+            if !is_whole && offsets.unknown.iter().any(|id| offsets.owned.contains(id)) {
+                let text =
+                    format!("a broker has not reported where the members of group {group} began to read");
+                return Err(Refusal::new(ErrorCode::CoordinatorLoadInProgress, text).with_advice("retry"));
+            }
+        }
         self.confirm_coordinator(&group).await?;
+        if let Some(rounds) = &self.rounds {
+            offsets.unknown.retain(|id| offsets.owned.contains(id));
+            rounds.expect_beginnings(&group, &offsets.unknown, caller.reader());
+            let stored = offsets
+                .committed
+                .iter()
+                .map(|one| (id_of(one), one.committed.offset));
+            let all = stored.chain(offsets.from_log_start.iter().map(|id| (*id, Offset::ZERO)));
+            rounds.note_resumed(
+                &group,
+                &all.filter(|(id, _)| offsets.owned.contains(id))
+                    .collect::<Vec<_>>(),
+            );
+        }
+        offsets.refused_topics = refused_topics;
         offsets
             .committed
             .retain(|found| caller.may_know(&found.partition.topic));
@@ -331,6 +367,64 @@ impl<L: StateLog> GroupService<L> {
             }
         }
         found
+    }
+}
+
+/// A request for a group's offsets.
+struct Query {
+    member: AsMember,
+    reader: Reader,
+    wanted: Option<Vec<TopicIdPartition>>,
+    restorable: BTreeMap<TopicPartition, TopicIdPartition>,
+    now_ms: i64,
+}
+
+impl Query {
+    fn answer(&self, coordinator: &Coordinator, group: &GroupId) -> Result<GroupOffsets, Refusal> {
+        let (positions, wanted) = (coordinator.positions(group, self.now_ms), self.wanted.as_deref());
+        let mut committed = coordinator.offsets(group, self.member.as_ref(), wanted)?;
+        committed.extend(self.restorable.iter().filter_map(|(partition, id)| {
+            Some(NamedOffset {
+                partition: partition.clone(),
+                topic_id: id.topic_id,
+                committed: positions.stored(*id)?.clone(),
+            })
+        }));
+        let all = wanted.map_or_else(
+            || positions.partitions(),
+            |wanted| wanted.iter().copied().collect(),
+        );
+        let with = |position: Position| -> Vec<_> {
+            all.iter()
+                .copied()
+                .filter(|id| positions.of(*id) == position)
+                .collect()
+        };
+        let pending = coordinator.committed().pending().partitions(group);
+        // A classic member's request has no member id.
+        let is_caller = |owner: &Owner| match &self.member {
+            Some((member, _)) => owner.member == *member,
+            None => {
+                wanted.is_some()
+                    && *owner.client_id == *self.reader.client_id
+                    && owner.host == self.reader.host
+            }
+        };
+        Ok(GroupOffsets {
+            committed,
+            from_log_start: with(Position::New).into_iter().collect(),
+            refused_topics: Vec::new(),
+            unstable: pending
+                .filter(|id| wanted.is_none() || all.contains(id))
+                .collect(),
+            owned: positions
+                .owners(is_caller)
+                .into_keys()
+                .filter(|id| all.contains(id))
+                .collect(),
+            unknown: with(Position::Unknown),
+            has_committed: positions.has_committed,
+        })
     }
 }
 

@@ -43,8 +43,13 @@ impl Resets {
             },
             now,
         );
-        *count <= FIRST_COMMITS || TOOLS.iter().any(|tool| caller.client_id.starts_with(tool))
+        *count <= FIRST_COMMITS || is_tool(caller)
     }
+}
+
+/// True if the caller is an administrator's tool.
+pub(super) fn is_tool(caller: &Caller) -> bool {
+    TOOLS.iter().any(|tool| caller.client_id.starts_with(tool))
 }
 
 #[cfg(test)]

@@ -67,6 +67,7 @@ pub(super) fn hide_topics(caller: &Caller, topics: &Topics, group: &mut GroupDes
     group
         .offsets
         .retain(|found| caller.may_know(&found.partition.topic));
+    group.uncommitted = known_partitions(caller, topics, &group.uncommitted);
     for member in &mut group.members {
         member.owned = Arc::new(known_partitions(caller, topics, &member.owned));
         member.target = Arc::new(known_partitions(caller, topics, &member.target));

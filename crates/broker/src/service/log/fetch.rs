@@ -66,8 +66,16 @@ impl LogService {
         let ids: Vec<_> = request
             .partitions
             .iter()
-            .map(|fetch| fetch.as_ref().ok().map(|fetch| fetch.partition))
+            .map(|fetch| {
+                fetch
+                    .as_ref()
+                    .ok()
+                    .map(|fetch| (fetch.partition, fetch.fetch_offset))
+            })
             .collect();
+        self.shared
+            .replicas
+            .note_fetch(|| caller.reader(), ids.iter().flatten().copied());
         let party = &caller.party();
         let mut response = match meter {
             Some(meter) => self.fetch_within(party, &meter, request, interrupt).await,
@@ -75,6 +83,12 @@ impl LogService {
         };
         if response.partitions.iter().any(is_out_of_range) {
             Box::pin(self.confirm_ranges(&ids, &mut response)).await;
+            let refused = ids
+                .iter()
+                .zip(&response.partitions)
+                .filter(|(_, result)| is_out_of_range(result));
+            let refused = refused.filter_map(|(id, _)| id.map(|(id, offset)| (id, Some(offset))));
+            self.shared.replicas.expect_starts(caller.reader(), refused);
         }
         // The right may have been taken away while the fetch waited.
         let results = response.partitions.iter_mut().zip(ids);
@@ -96,10 +110,10 @@ impl LogService {
 
     /// Takes back OFFSET_OUT_OF_RANGE where a successor may have the offset, because the consumer
     /// would give up its position.
-    async fn confirm_ranges(&self, ids: &[Option<TopicIdPartition>], response: &mut FetchResponse) {
+    async fn confirm_ranges(&self, ids: &[Option<(TopicIdPartition, Offset)>], response: &mut FetchResponse) {
         let mut refused = Vec::new();
         for (id, result) in ids.iter().zip(&mut response.partitions) {
-            if let Some(id) = id
+            if let Some((id, _)) = id
                 && is_out_of_range(result)
             {
                 refused.push((*id, result));

@@ -110,15 +110,27 @@ impl Leaders {
         isolation: Isolation,
         within: Duration,
     ) -> BTreeMap<TopicPartition, Range<Offset>> {
-        let mut by_leader: BTreeMap<BrokerId, Vec<(&TopicImage, PartitionIndex)>> = BTreeMap::new();
-        for topic in topics {
-            for (partition, registration) in topic.iter() {
-                if let Some(leader) = registration.leader {
-                    by_leader
-                        .entry(leader)
-                        .or_default()
-                        .push((topic, partition.partition));
-                }
+        let partitions = topics
+            .iter()
+            .flat_map(|topic| topic.iter().map(|(id, _)| (&**topic, id.partition)));
+        let found = self.bounds_in(partitions.collect(), isolation, within).await;
+        let ranges = found
+            .into_iter()
+            .map(|(partition, bounds)| (partition, bounds.log_start..bounds.high_watermark));
+        ranges.collect()
+    }
+
+    /// Like [`Self::readable`], for single partitions.
+    pub async fn bounds_in(
+        &self,
+        partitions: Vec<(&TopicImage, PartitionIndex)>,
+        isolation: Isolation,
+        within: Duration,
+    ) -> Vec<(TopicPartition, LogBounds)> {
+        let mut by_leader: BTreeMap<BrokerId, Vec<_>> = BTreeMap::new();
+        for (topic, index) in partitions {
+            if let Some(leader) = topic.partition(index).and_then(|known| known.leader) {
+                by_leader.entry(leader).or_default().push((topic, index));
             }
         }
         let mut requests = Vec::new();
@@ -127,10 +139,7 @@ impl Leaders {
                 requests.push(self.bounds_at(*leader, part.to_vec(), isolation));
             }
         }
-        let found = collect_in_time(requests, within).await.into_iter().flatten();
-        found
-            .map(|(partition, bounds)| (partition, bounds.log_start..bounds.high_watermark))
-            .collect()
+        collect_in_time(requests, within).await.concat()
     }
 
     /// Waits until `leader` can return the latest offset of each of `partitions`. Returns false if
@@ -200,7 +209,7 @@ impl Leaders {
         let answers = self.query_leader(leader, queries.collect(), Duration::ZERO).await;
         let bounds = |(&(topic, partition), pair): (
             &(&TopicImage, PartitionIndex),
-            &[Result<QueriedOffset, Refusal>],
+            &[Result<QueriedOffset, Refusal>; 2],
         )| {
             let [Ok(earliest), Ok(latest)] = pair else {
                 return None;
@@ -217,7 +226,7 @@ impl Leaders {
         let answers = answers.unwrap_or_default();
         partitions
             .iter()
-            .zip(answers.chunks_exact(2))
+            .zip(answers.as_chunks().0)
             .filter_map(bounds)
             .collect()
     }

@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use super::LogService;
 use crate::partition::{OffsetQuery, QueriedOffset};
 use crate::service::access::Operation;
-use crate::service::{Caller, DecodeResult, TopicRef};
+use crate::service::{Caller, DecodeResult, Principal, TopicRef};
 
 /// Maximum wait for partitions that are not served yet.
 pub const MAX_WAIT: Duration = Duration::from_secs(30);
@@ -80,6 +80,23 @@ impl LogService {
             for (at, answer) in open.into_iter().zip(again) {
                 answers[at] = answer;
             }
+        }
+        if caller.principal != Principal::Broker {
+            let (image, queries) = (self.image(), queries.iter().zip(&answers));
+            let found = queries
+                .filter(|(_, answer)| answer.is_ok())
+                .filter_map(|(query, _)| {
+                    let query = query.as_ref().ok()?;
+                    let topic = query
+                        .topic
+                        .find_authorized(&image, caller, Operation::Describe)
+                        .ok()?;
+                    let (topic_id, partition) = (topic.id, query.partition);
+                    Some((TopicIdPartition { topic_id, partition }, None))
+                });
+            self.shared
+                .replicas
+                .expect_starts(caller.reader(), found.collect::<Vec<_>>());
         }
         answers
     }

@@ -13,7 +13,7 @@ use tidelog_types::{TopicId, UserName};
 use tokio::time::{Instant, timeout};
 
 use super::QueueService;
-use crate::partition::{DiskState, Partition};
+use crate::partition::Partition;
 use crate::service::access::authorizer::Authorizer;
 use crate::ticks;
 
@@ -24,16 +24,9 @@ const ROUND_PARTITIONS: usize = 64;
 const MIN_BYTES: u64 = 16 * 1024;
 /// Pause for a partition that had nothing to delete.
 const IDLE_PAUSE: Duration = Duration::from_secs(5);
-/// A disk is short once a fifth of it is left above its reserve, but at most this many bytes.
-const HEADROOM_BYTES: u64 = 4 * 1024 * 1024 * 1024;
 const LOG_INTERVAL: Duration = Duration::from_mins(1);
 /// Time for which a queue's deletion waits for its trim.
 const DELETION_WAIT: Duration = Duration::from_secs(2);
-
-fn is_short(disk: DiskState) -> bool {
-    let headroom = (disk.total_bytes / 5).min(HEADROOM_BYTES).max(disk.reserve_bytes);
-    disk.free_bytes.saturating_sub(disk.reserve_bytes) < headroom
-}
 
 impl QueueService {
     /// Counts the users' stored bytes, and makes room. Runs until it is dropped.
@@ -78,7 +71,10 @@ impl QueueService {
 
     /// Returns the local replicas that should shrink and may, the largest first.
     fn candidates(&self, users: &[UserName], topics: impl Iterator<Item = TopicId>) -> Vec<Arc<Partition>> {
-        let (image, is_short) = (self.image(), self.shared.replicas.disk().is_some_and(is_short));
+        let (image, is_short) = (
+            self.image(),
+            self.shared.replicas.room().is_some_and(|disk| disk.is_short),
+        );
         if image.feature_level < level::SIXTH || (!is_short && users.is_empty()) {
             return Vec::new();
         }

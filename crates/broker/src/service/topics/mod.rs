@@ -22,7 +22,6 @@ use tidelog_fair::{Lease, Limit, Pool, Resources};
 use tidelog_metadata::Metadata;
 use tidelog_types::{BrokerId, ErrorCode, Refusal, TopicId, TopicName, plural};
 use tokio::time::Instant;
-use uuid::Uuid;
 
 use self::served::served;
 use crate::clock::WallClock;
@@ -316,7 +315,7 @@ impl TopicService {
         caller.authorize(Operation::Create, &name)?;
         let mut command = CreateTopic {
             name,
-            topic_id: TopicId(Uuid::new_v4()),
+            topic_id: TopicId::created_at(self.settings.clock.stamp_ms(), rand::random()),
             partitions: topic.partitions,
             replication_factor: topic.replication_factor,
             configs: with_lowercase_flags(topic.configs),

@@ -73,6 +73,10 @@ pub(super) fn from(reply: Wire) -> Option<Reply> {
         | Wire::PublishedOnce(_)
         | Wire::Delivered(_)
         | Wire::HasGroup(_)
+        | Wire::GroupNeeds(_)
+        | Wire::Starts(_)
+        | Wire::Waiting(_)
+        | Wire::Disk(_)
         | Wire::Offset(_)
         | Wire::StoredBytes(_) => {
             return None;

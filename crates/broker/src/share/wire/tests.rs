@@ -1,6 +1,9 @@
 use std::time::Duration;
 
 use tidelog_cluster::queue::Filter;
+use tidelog_group::holds::{Disk, Needs};
+use tidelog_group::progress::Waiting;
+use tidelog_group::starts::{Jump, Reader, Start};
 use tidelog_share::command::{Acknowledgement, Acquire, AcquiredRange, Credit, DeadAction, Handout, Outcome};
 use tidelog_share::peek::{Peek, PeekPage, States};
 use tidelog_share::record::{DeadCause, Disposition};
@@ -9,7 +12,7 @@ use tidelog_share::report::{
     WorkerReport,
 };
 use tidelog_share::{DropReason, Drops, Grant, Labels, Reply, Request, SessionId};
-use tidelog_types::{ErrorCode, TopicId, TopicIdPartition};
+use tidelog_types::{ErrorCode, SkipReason, TopicId, TopicIdPartition};
 
 use super::*;
 
@@ -168,6 +171,10 @@ fn calls_round_trip() {
             ],
         }),
         Call::HasGroup("billing".parse().unwrap()),
+        Call::GroupNeeds(vec![partition()], 5),
+        Call::Starts(vec![partition()]),
+        Call::Waiting(vec![(partition(), Offset(6))]),
+        Call::Disk,
         Call::HasReader(PartitionIndex(3), TopicId::from_slice(&[7; 16]).unwrap()),
     ];
     for call in requests().into_iter().map(decide).chain(scans).chain(others) {
@@ -313,7 +320,40 @@ fn answers_round_trip() {
             is_full: true,
         },
     };
+    let needs = Needs {
+        recent: Offset(3),
+        monthly: Offset(2),
+        any: Offset(1),
+    };
+    let start = Start {
+        partition: partition(),
+        offset: Offset(9),
+        reader: std::sync::Arc::new(Reader {
+            user: "ada".parse().ok(),
+            client_id: "billing".into(),
+            host: "10.0.0.7".to_owned(),
+        }),
+        age: SECOND,
+        jump: Some(Jump {
+            from: Offset(1),
+            log_start: Offset(4),
+            reason: SkipReason::Trim,
+        }),
+    };
+    let record = Waiting::Record {
+        appended_ms: 1,
+        timestamp_ms: Some(2),
+    };
+    let backlogs = [None, Some(Waiting::Nothing), Some(record)];
     let others = [
+        Answer::GroupNeeds(vec![PartitionIndex(4)], vec![needs]),
+        Answer::Starts(vec![start]),
+        Answer::Waiting(backlogs.map(|waiting| (SkipReason::NoRoom, waiting)).into()),
+        Answer::Disk(Disk {
+            total_bytes: 9,
+            free_bytes: 1,
+            is_short: true,
+        }),
         Answer::Scan(scan),
         Answer::Read(read),
         Answer::Publish(Offset(0)),

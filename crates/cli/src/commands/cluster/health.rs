@@ -9,7 +9,7 @@ use tidelog_client::{Admin, ClusterDescription, ErrorKind, UnavailablePartition}
 use tidelog_toolkit::FindingKind;
 use tidelog_toolkit::units::duration;
 use tidelog_toolkit::verdict::{Severity, findings, replacement};
-use tidelog_toolkit::verdict::{bucket, listeners, queues, transactions, unavailable};
+use tidelog_toolkit::verdict::{bucket, groups, listeners, queues, transactions, unavailable};
 use tokio::time::Instant;
 
 use super::status::{Figures, reports_by_address};
@@ -105,6 +105,7 @@ async fn check(flags: &Flags) -> Result<Check> {
     // The search needs every broker and coordinator.
     if troubles.is_empty() && found.iter().all(|finding| finding.severity != Severity::Error) {
         found.extend(transactions::findings(&admin, &cluster).await);
+        found.extend(groups::findings(&groups::loads(&admin, &cluster).await));
     }
     for finding in found {
         match finding.severity {

@@ -7,7 +7,8 @@ use anyhow::Result;
 use clap::Args;
 use serde::Serialize;
 use tidelog_client::{GroupCoordinator, GroupDescription, TopicPartition};
-use tidelog_toolkit::lag::{self, partitions_of, readable};
+use tidelog_toolkit::lag::{self, TopicFigures, partitions_of, readable, skips_text};
+use tidelog_toolkit::units::rough_duration;
 use tidelog_types::plural;
 
 use crate::args::ConnectFlags;
@@ -36,6 +37,8 @@ struct ShownGroup {
     epoch: u32,
     members: Vec<ShownMember>,
     offsets: Vec<ShownOffset>,
+    /// Empty if the coordinator did not report them.
+    topics: Vec<TopicFigures>,
 }
 
 #[derive(Debug, Serialize)]
@@ -88,10 +91,26 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
     );
     // The coordinator lookup fails if the coordinator has just moved. The group is then shown
     // without one.
-    let shown = ShownGroup::new(group, coordinator.ok(), &readable);
+    let load = match &coordinator {
+        Ok(broker) => admin
+            .describe_group_load(&broker.address, &flags.group)
+            .await
+            .ok()
+            .flatten(),
+        Err(_) => None,
+    };
+    let mut shown = ShownGroup::new(group, coordinator.ok(), &readable);
+    shown
+        .topics
+        .extend(load.iter().flat_map(|load| &load.topics).map(TopicFigures::from));
     report_beyond_end(&shown.group, &shown.offsets);
     output::show_all(flags.output.output, &shown, |wide| {
-        vec![summary(&shown), members(&shown, wide), offsets(&shown)]
+        vec![
+            summary(&shown),
+            members(&shown, wide),
+            topics(&shown),
+            offsets(&shown),
+        ]
     })
 }
 
@@ -127,6 +146,7 @@ impl ShownGroup {
             assignor: group.assignor,
             epoch: group.group_epoch,
             offsets,
+            topics: Vec::new(),
         }
     }
 
@@ -139,8 +159,7 @@ impl ShownGroup {
     }
 }
 
-/// Returns the committed offset and the lag of every partition that has a committed offset or is
-/// assigned to a member of the group.
+/// Returns the committed offset and the lag of every partition that the group reads.
 pub(super) fn progress(
     group: &GroupDescription,
     readable: &BTreeMap<TopicPartition, Range<u64>>,
@@ -225,6 +244,40 @@ impl ShownMember {
     }
 }
 
+/// Builds one row per topic, which tells why the group is slow there.
+fn topics(group: &ShownGroup) -> Columns {
+    let now_ms = jiff::Timestamp::now().as_millisecond();
+    let ago = |ms: Option<i64>| or_dash(ms.map(|ms| rough_duration(now_ms - ms)));
+    let mut columns = Columns::new(&[
+        "TOPIC",
+        "OLDEST",
+        "IN-PARTITION",
+        "OF-MEMBER",
+        "PROGRESS",
+        "RECORDS/S",
+        "SKIPPED",
+    ]);
+    for topic in &group.topics {
+        let lost = (topic.lost > 0).then(|| format!("{} (deleted ahead)", topic.lost));
+        let skipped = skips_text(&topic.skipped.clone().into_iter().collect());
+        let missed: Vec<_> = skipped.into_iter().chain(lost).collect();
+        columns.row([
+            topic.topic.clone(),
+            ago(topic.oldest_appended),
+            or_dash(topic.oldest_partition),
+            or_dash(topic.oldest_member.as_ref()),
+            ago(topic.last_progress),
+            or_dash(topic.records_per_second),
+            if missed.is_empty() {
+                "0".to_owned()
+            } else {
+                missed.join(", ")
+            },
+        ]);
+    }
+    columns
+}
+
 fn offsets(group: &ShownGroup) -> Columns {
     let mut columns = Columns::new(&["TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "MEMBER"]);
     for offset in &group.offsets {
@@ -260,6 +313,7 @@ mod tests {
             state: "Stable".to_owned(),
             assignor: "uniform".to_owned(),
             group_epoch: 2,
+            uncommitted: Vec::new(),
             members: vec![GroupMember {
                 member_id: "m".to_owned(),
                 instance_id: None,

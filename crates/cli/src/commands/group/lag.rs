@@ -7,7 +7,7 @@ use anyhow::Result;
 use clap::Args;
 use serde::Serialize;
 use tidelog_client::{Admin, ErrorCode, GroupDescription, TopicPartition};
-use tidelog_toolkit::lag::{partitions_of, readable};
+use tidelog_toolkit::lag::{partitions_of, readable, sum};
 
 use super::describe::{ShownOffset, progress, report_beyond_end};
 use crate::args::ConnectFlags;
@@ -31,8 +31,8 @@ pub(crate) struct Flags {
 struct ShownLag {
     group: String,
     state: String,
-    /// The sum over all partitions whose lag is known.
-    lag: u64,
+    /// The sum over all partitions whose lag is known. Null in place of a 0 that leaves some out.
+    lag: Option<u64>,
     partitions: Vec<ShownOffset>,
 }
 
@@ -90,7 +90,7 @@ impl ShownLag {
         Self {
             group: group.group_id.clone(),
             state: group.state.clone(),
-            lag: partitions.iter().filter_map(|partition| partition.lag).sum(),
+            lag: sum(partitions.iter().map(|partition| partition.lag)),
             partitions,
         }
     }
@@ -115,7 +115,7 @@ fn by_topic(groups: &[ShownLag]) -> Columns {
                 topic.to_owned(),
                 count.to_string(),
                 unknown.to_string(),
-                or_dash((unknown < count).then_some(lag)),
+                or_dash((lag > 0 || unknown == 0).then_some(lag)),
             ]);
         }
     }
@@ -160,7 +160,7 @@ mod tests {
         let group = ShownLag {
             group: "g".to_owned(),
             state: "Stable".to_owned(),
-            lag: 0,
+            lag: None,
             partitions: vec![offset("a", 0, None)],
         };
         assert_eq!(by_topic(&[group]).text().split_whitespace().last(), Some("-"));
@@ -171,7 +171,7 @@ mod tests {
         let group = ShownLag {
             group: "g".to_owned(),
             state: "Stable".to_owned(),
-            lag: 12,
+            lag: Some(12),
             partitions: vec![
                 offset("a", 0, Some(5)),
                 offset("a", 1, None),

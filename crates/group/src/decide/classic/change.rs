@@ -13,10 +13,10 @@ use crate::classic::{ClassicGroup, FirstJoins, Member, Phase};
 use crate::command::{
     ClassicAssignment, ClassicGeneration, ClassicResponse, Decision, Effect, MemberMetadata, Reply,
 };
-use crate::errors;
 use crate::ids::{GroupEpoch, MemberId, RequestId};
-use crate::record::{ClassicProtocol, GroupValue, Record};
+use crate::record::{AssignedIds, ClassicProtocol, GroupValue, Record};
 use crate::state::Group;
+use crate::{consumer_protocol, errors};
 
 pub(super) struct Change<'a> {
     pub(super) context: Context<'a>,
@@ -61,6 +61,22 @@ impl<'a> Change<'a> {
     /// Marks the group to be persisted.
     pub(super) fn write(&mut self) {
         self.is_written = true;
+    }
+
+    /// Returns the ids that the assigned names have now. A name that the group has never known a
+    /// topic for is left out, since no member can have a position there.
+    pub(super) fn assigned_ids(&self) -> AssignedIds {
+        let Context { topics, state, .. } = self.context;
+        if !topics.has_positions || *self.group.protocol_type != *consumer_protocol::PROTOCOL_TYPE {
+            return AssignedIds::new();
+        }
+        let members = self.group.members.values();
+        let assigned = members.filter_map(|member| consumer_protocol::assigned(&member.assignment));
+        let ids = assigned.flatten().filter_map(|(name, _)| {
+            let id = topics.get(&name).map(|topic| topic.id);
+            (id.is_some() || state.topic_use(self.id, &name).is_some()).then_some((name, id))
+        });
+        ids.collect()
     }
 
     /// Renews a member's session.
@@ -150,6 +166,7 @@ impl<'a> Change<'a> {
         if self.group.members.is_empty() {
             self.group.phase = Phase::Empty;
             self.group.protocol = None;
+            self.group.topic_ids = Arc::default();
             return self.write();
         }
         self.group.protocol = self.group.select_protocol();

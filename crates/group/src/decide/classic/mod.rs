@@ -26,10 +26,13 @@ mod join;
 pub(super) mod member;
 mod sync;
 
+use std::sync::Arc;
+
 use tidelog_types::GroupId;
 
 use self::change::Change;
 use super::Context;
+use crate::classic::Phase;
 use crate::command::{ClassicRequest, Decision, Effect, Reply};
 use crate::ids::RequestId;
 
@@ -75,4 +78,27 @@ pub(super) fn rebalance(context: Context<'_>, id: &GroupId) -> Decision {
     let mut change = Change::of(context, id);
     change.rebalance();
     change.finish()
+}
+
+/// Makes the members join again if an assigned name has passed to another topic, so that they give
+/// up their positions in the old one. Returns `None` if there is nothing to do.
+pub(super) fn follow_topics(context: Context<'_>, id: &GroupId) -> Option<Decision> {
+    let group = context.classic.with_members(id)?;
+    if group.phase != Phase::Stable {
+        return None;
+    }
+    let mut change = Change::of(context, id);
+    let mut assigned = group.topic_ids.iter();
+    if assigned.any(|(name, id)| context.topics.get(name).is_some_and(|now| Some(now.id) != *id)) {
+        change.rebalance();
+        return Some(change.finish());
+    }
+    // The assignment may be older than feature level 7, or than this broker's view of a topic.
+    let mut ids = change.assigned_ids();
+    ids.extend(group.topic_ids.iter().map(|(name, id)| (name.clone(), *id)));
+    (ids != *group.topic_ids).then(|| {
+        change.group.topic_ids = Arc::new(ids);
+        change.write();
+        change.finish()
+    })
 }

@@ -82,6 +82,7 @@ fn distribute(change: &mut Change<'_>, assignments: &BTreeMap<MemberId, Arc<[u8]
         }
     }
     change.group.phase = Phase::Stable;
+    change.group.topic_ids = Arc::new(change.assigned_ids());
     change.write();
     for (request, id) in waiting {
         let assignment = change.group.assignment_of(&id);

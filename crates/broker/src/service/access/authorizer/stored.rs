@@ -50,6 +50,14 @@ impl StoredBytes {
             .collect()
     }
 
+    /// True if a user's topics take four fifths of its quota at some broker.
+    pub(in crate::service) fn is_near_quota(&self, user: &UserName) -> bool {
+        let users = self.users.read();
+        users
+            .get(user)
+            .is_some_and(|own| own.fullest.0 >= own.quota / 5 * 4)
+    }
+
     /// Describes the users that have reached their quota at this broker.
     pub(in crate::service) fn reached(&self) -> Vec<Explanation> {
         let users = self.users.read();

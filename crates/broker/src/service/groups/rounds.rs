@@ -1,0 +1,352 @@
+//! Brings this broker's coordinators what only the partitions' leaders know.
+//!
+//! A *round* runs every ten seconds, and when a caller wants figures. Its calls do not grow with
+//! the number of groups. It stores members' beginnings, counts skips, and yields the groups'
+//! progress. [`tidelog_group::progress`] has the rules.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use parking_lot::Mutex;
+use tidelog_cluster::level::SEVENTH;
+use tidelog_group::Observation;
+use tidelog_group::beginnings::Beginnings;
+use tidelog_group::holds::give_way;
+use tidelog_group::progress::{GroupPositions, Log, Logs, Passage, Report, Tracker};
+use tidelog_group::starts::Reader;
+use tidelog_metadata::Metadata;
+use tidelog_types::{GroupId, Isolation, Offset, Refusal, TopicIdPartition};
+use tokio::sync::Notify;
+use tokio::task::spawn_blocking;
+use tokio::time::{Instant, sleep};
+
+use crate::coordinator::ReplicaLog;
+use crate::group::Groups;
+use crate::metrics::GroupStats;
+use crate::partition::ReplicaManager;
+use crate::service::access::authorizer::Authorizer;
+use crate::service::log::leaders::Leaders;
+use crate::share::brokers::Brokers;
+use crate::share::dispatcher::Dispatcher;
+use crate::ticks;
+
+const INTERVAL: Duration = Duration::from_secs(10);
+/// Shortest time for which a round's figures serve. A long round's serve ten times its length.
+const CACHE_TIME: Duration = Duration::from_secs(1);
+/// Time that leaders get to report their bounds.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
+/// Time that a member gets for its first fetch, before its beginning is looked for.
+const FIRST_FETCH: Duration = Duration::from_secs(1);
+/// Interval at which the room for held records is checked.
+const ROOM_INTERVAL: Duration = Duration::from_secs(1);
+/// Maximum number of groups whose observations are written at once.
+const MAX_WRITES: usize = 64;
+/// Maximum number of members' starting offsets that wait for the next round.
+const MAX_RESUMED: usize = 100_000;
+
+#[derive(Default)]
+struct Past {
+    tracker: Tracker,
+    /// The last round's figures, and the time until which they serve.
+    last: Option<(Instant, Arc<GroupStats>)>,
+}
+
+/// Runs the rounds of one broker.
+pub struct GroupRounds {
+    metadata: Metadata,
+    replicas: Arc<ReplicaManager>,
+    groups: Groups<ReplicaLog>,
+    leaders: Leaders,
+    brokers: Arc<Brokers>,
+    started: Instant,
+    beginnings: Mutex<Beginnings>,
+    has_new_beginnings: Notify,
+    /// Lets only one caller collect beginnings at a time.
+    collecting: tokio::sync::Mutex<()>,
+    resumed: Mutex<Vec<(GroupId, TopicIdPartition, Offset)>>,
+    /// The last known start of each log that a group reads.
+    log_starts: Mutex<BTreeMap<TopicIdPartition, Offset>>,
+    /// The lock lets only one round run at a time.
+    past: tokio::sync::Mutex<Past>,
+}
+
+impl GroupRounds {
+    /// [`Self::run`] must run for the rounds to go on without callers.
+    pub fn new(
+        (metadata, replicas): (Metadata, Arc<ReplicaManager>),
+        groups: Groups<ReplicaLog>,
+        leaders: Leaders,
+        dispatcher: &Dispatcher,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            metadata,
+            replicas,
+            groups,
+            leaders,
+            brokers: Arc::clone(dispatcher.brokers()),
+            started: Instant::now(),
+            beginnings: Mutex::default(),
+            has_new_beginnings: Notify::new(),
+            collecting: tokio::sync::Mutex::default(),
+            resumed: Mutex::default(),
+            log_starts: Mutex::default(),
+            past: tokio::sync::Mutex::default(),
+        })
+    }
+
+    /// Runs the rounds, and makes groups give way where room is short, until it is dropped.
+    pub async fn run(self: Arc<Self>, authorizer: Arc<Authorizer>) {
+        let rounds = async {
+            let mut ticks = ticks::every(INTERVAL);
+            loop {
+                ticks.tick().await;
+                self.replicas.expire_starts();
+                self.stats().await;
+            }
+        };
+        // A note is lost with its leader, so it should not wait for the next round.
+        let beginnings = async {
+            loop {
+                self.has_new_beginnings.notified().await;
+                sleep(FIRST_FETCH).await;
+                self.store_beginnings().await;
+            }
+        };
+        let room = async {
+            let mut ticks = ticks::every(ROOM_INTERVAL);
+            loop {
+                ticks.tick().await;
+                self.make_room(&authorizer).await;
+            }
+        };
+        tokio::join!(rounds, beginnings, room);
+    }
+
+    async fn make_room(&self, authorizer: &Authorizer) {
+        let image = self.metadata.image();
+        let held = self
+            .replicas
+            .held(&image, |user| authorizer.stored.is_near_quota(user));
+        let brokers = held.iter().flat_map(|one| one.replicas.iter().copied());
+        let live = brokers.filter(|broker| image.is_unfenced(*broker)).collect();
+        let disks = self.brokers.disks(live).await;
+        self.replicas.press(give_way(&held, &disks));
+    }
+
+    pub(super) fn now_ms(&self) -> i64 {
+        self.replicas.clock().stamp_ms()
+    }
+
+    fn has_positions(&self) -> bool {
+        self.metadata.image().feature_level >= SEVENTH
+    }
+
+    /// Notes that the owner of these partitions is about to get no offset for them.
+    pub(super) fn expect_beginnings(&self, group: &GroupId, partitions: &[TopicIdPartition], reader: Reader) {
+        if partitions.is_empty() || !self.has_positions() {
+            return;
+        }
+        let (reader, mut beginnings) = (Arc::new(reader), self.beginnings.lock());
+        for partition in partitions {
+            beginnings.expect(group, *partition, &reader, self.started.elapsed());
+        }
+        self.has_new_beginnings.notify_one();
+    }
+
+    /// True if a member may have begun in one of these partitions, and that is not stored yet.
+    pub(super) fn lacks_beginning(&self, group: &GroupId, partitions: &[TopicIdPartition]) -> bool {
+        let beginnings = self.beginnings.lock();
+        partitions
+            .iter()
+            .any(|partition| beginnings.is_missing(group, *partition))
+    }
+
+    /// Collects the leaders' notes, and stores the beginnings among them. Returns false if a broker
+    /// was silent, or a write failed.
+    pub(super) async fn store_beginnings(&self) -> bool {
+        let _alone = self.collecting.lock().await;
+        let wanted = self.beginnings.lock().wanted(self.started.elapsed());
+        let (starts, is_whole) = self.brokers.starts(wanted).await;
+        let found_at = self.started.elapsed();
+        let found = self.beginnings.lock().find(&starts, found_at);
+        let store = |(group, found): (GroupId, Vec<(TopicIdPartition, Offset)>)| async move {
+            let began = found
+                .iter()
+                .map(|&(partition, offset)| Observation::Began(partition, offset));
+            let is_stored = self
+                .groups
+                .observe(&group, &began.collect::<Vec<_>>())
+                .await
+                .is_ok();
+            if is_stored {
+                self.beginnings.lock().stored(&group, &found, found_at);
+            }
+            is_stored
+        };
+        let writes = futures::stream::iter(found)
+            .map(store)
+            .buffer_unordered(MAX_WRITES);
+        writes.fold(is_whole, async |all, one| all && one).await
+    }
+
+    /// Notes the offsets from which a member resumes, so that a jump from them is counted.
+    pub(super) fn note_resumed(&self, group: &GroupId, offsets: &[(TopicIdPartition, Offset)]) {
+        let mut resumed = self.resumed.lock();
+        let offsets = offsets.iter().take(MAX_RESUMED.saturating_sub(resumed.len()));
+        resumed.extend(offsets.map(|&(partition, offset)| (group.clone(), partition, offset)));
+    }
+
+    /// Returns the log starts of these partitions. A silent leader's is the last one known.
+    pub(super) async fn log_starts(
+        &self,
+        partitions: BTreeSet<TopicIdPartition>,
+    ) -> BTreeMap<TopicIdPartition, Offset> {
+        let (logs, known) = (self.logs(&partitions).await, self.log_starts.lock());
+        let start = |id| {
+            logs.get(&id)
+                .map(|log| log.readable.start)
+                .or_else(|| known.get(&id).copied())
+        };
+        partitions
+            .into_iter()
+            .filter_map(|id| Some((id, start(id)?)))
+            .collect()
+    }
+
+    /// Raises a group's positions to these log starts, and counts the gaps.
+    pub(super) async fn raise(
+        &self,
+        group: &GroupId,
+        starts: Vec<(TopicIdPartition, Offset)>,
+    ) -> Result<(), Refusal> {
+        if starts.is_empty() || !self.has_positions() {
+            return Ok(());
+        }
+        let beyond_all = |partition| (partition, Offset::MAX);
+        let backlogs = self
+            .brokers
+            .backlogs(starts.iter().map(|(id, _)| beyond_all(*id)).collect::<Vec<_>>())
+            .await;
+        let raised = starts.into_iter().map(|(partition, start)| {
+            let reason = backlogs.get(&beyond_all(partition)).map(|(reason, _)| *reason);
+            Observation::LogStart(partition, start, reason.unwrap_or_default())
+        });
+        self.groups.observe(group, &raised.collect::<Vec<_>>()).await
+    }
+
+    async fn logs(&self, partitions: &BTreeSet<TopicIdPartition>) -> Logs {
+        let image = self.metadata.image();
+        let known = partitions
+            .iter()
+            .filter_map(|id| Some((&**image.topic(id.topic_id)?, id.partition)));
+        let found = self
+            .leaders
+            .bounds_in(known.collect(), Isolation::Uncommitted, QUERY_TIMEOUT);
+        let logs = found.await.into_iter().filter_map(|(named, bounds)| {
+            let (topic_id, partition) = (image.topic_by_name(&named.topic)?.id, named.partition);
+            let log = Log {
+                readable: bounds.log_start..bounds.high_watermark,
+                size_bytes: bounds.size_bytes,
+            };
+            Some((TopicIdPartition { topic_id, partition }, log))
+        });
+        logs.collect()
+    }
+
+    /// Returns the figures of this broker's groups, from a new round unless the last is recent.
+    pub async fn stats(self: &Arc<Self>) -> Arc<GroupStats> {
+        let own = Arc::clone(self);
+        // The round must count its skips even if the caller leaves.
+        let round = tokio::spawn(async move {
+            let mut past = own.past.lock().await;
+            if let Some((_, stats)) = past.last.as_ref().filter(|(until, _)| Instant::now() < *until) {
+                return Some(Arc::clone(stats));
+            }
+            let began = Instant::now();
+            let (tracker, stats) = own.round(std::mem::take(&mut past.tracker)).await?;
+            let until = Instant::now() + (10 * began.elapsed()).clamp(CACHE_TIME, INTERVAL / 2);
+            let stats = Arc::new(stats);
+            *past = Past {
+                tracker,
+                last: Some((until, Arc::clone(&stats))),
+            };
+            Some(stats)
+        });
+        round.await.ok().flatten().unwrap_or_default()
+    }
+
+    async fn round(&self, mut tracker: Tracker) -> Option<(Tracker, GroupStats)> {
+        self.store_beginnings().await;
+        let resumed = std::mem::take(&mut *self.resumed.lock());
+        let groups = self.groups.positions(self.now_ms()).await;
+        let partitions = groups
+            .iter()
+            .flat_map(GroupPositions::partitions)
+            .map(|one| one.id)
+            .collect();
+        let (logs, now_ms) = (self.logs(&partitions).await, self.now_ms());
+        {
+            let mut known = self.log_starts.lock();
+            known.retain(|id, _| partitions.contains(id));
+            known.extend(logs.iter().map(|(id, log)| (*id, log.readable.start)));
+        }
+        let planning = spawn_blocking(move || {
+            for (group, partition, offset) in resumed {
+                tracker.note_start(&group, partition, offset);
+            }
+            (tracker.undated(&groups, &logs, now_ms), tracker, groups, logs)
+        });
+        let (undated, mut tracker, groups, logs) = planning.await.ok()?;
+        if self.has_positions() {
+            for (position, (_, waiting)) in self.brokers.backlogs(undated).await {
+                if let Some((waiting, log)) = waiting.zip(logs.get(&position.0)) {
+                    tracker.dated(position, waiting, log);
+                }
+            }
+        }
+        let (image, now_ms) = (self.metadata.image(), self.now_ms());
+        let reporting = spawn_blocking(move || {
+            let report = tracker.report(&groups, &logs, &image, now_ms);
+            let Report {
+                groups: reports,
+                passages,
+                deletions,
+            } = report;
+            (
+                GroupStats::new(groups, reports, logs, now_ms),
+                tracker,
+                passages,
+                deletions,
+            )
+        });
+        let (stats, tracker, passages, deletions) = reporting.await.ok()?;
+        if self.has_positions() {
+            self.count(passages, deletions).await;
+        }
+        Some((tracker, stats))
+    }
+
+    async fn count(&self, passages: Vec<Passage>, deletions: Vec<(GroupId, Observation)>) {
+        let partitions = passages.iter().map(|passage| passage.partition).collect();
+        let (mut jumps, _) = self.brokers.starts(partitions).await;
+        jumps.retain(|start| start.jump.is_some());
+        let mut skips: BTreeMap<GroupId, Vec<Observation>> = BTreeMap::new();
+        for passage in passages {
+            let found = passage.skips(&jumps);
+            skips.entry(passage.group).or_default().extend(found);
+        }
+        for (group, deletion) in deletions {
+            skips.entry(group).or_default().push(deletion);
+        }
+        let write = |(group, skips): (GroupId, Vec<Observation>)| async move {
+            if let Err(error) = self.groups.observe(&group, &skips).await {
+                tracing::warn!(%group, ?skips, %error, "a group has skipped records, which could not be counted");
+            }
+        };
+        futures::stream::iter(skips)
+            .for_each_concurrent(MAX_WRITES, write)
+            .await;
+    }
+}

@@ -1,0 +1,165 @@
+//! Finds out where members begin in the partitions for which they got no offset.
+//!
+//! librdkafka and sarama commit only the partitions that have delivered a record. Without a
+//! position in the others, a restarted service would skip what arrived there meanwhile. So the
+//! coordinator's broker remembers whom it sent no offset, and looks for that reader in the leaders'
+//! [notes](crate::starts).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use tidelog_types::{GroupId, Offset, TopicIdPartition};
+
+use crate::starts::{NOTE_TIME, Reader, Start};
+
+/// Maximum number of beginnings that are awaited. The oldest give way.
+const MAX_AWAITED: usize = 200_000;
+/// Time for which a lower note still replaces a stored one. The first may have been that of another
+/// group's member with the same client id.
+const SETTLING: Duration = Duration::from_secs(10);
+
+#[derive(Debug)]
+struct Awaited {
+    reader: Arc<Reader>,
+    since: Duration,
+    stored: Option<Offset>,
+}
+
+/// The beginnings that one broker awaits. Times are on its monotonic clock.
+#[derive(Debug, Default)]
+pub struct Beginnings(BTreeMap<(GroupId, TopicIdPartition), Awaited>);
+
+impl Beginnings {
+    /// Notes that the owner of a partition got no offset for it.
+    pub fn expect(
+        &mut self,
+        group: &GroupId,
+        partition: TopicIdPartition,
+        reader: &Arc<Reader>,
+        now: Duration,
+    ) {
+        if self.0.len() >= MAX_AWAITED {
+            let mut times: Vec<_> = self.0.values().map(|awaited| awaited.since).collect();
+            let (_, &mut last_dropped, _) = times.select_nth_unstable(MAX_AWAITED / 4);
+            self.0.retain(|_, awaited| awaited.since > last_dropped);
+        }
+        let awaited = Awaited {
+            reader: Arc::clone(reader),
+            since: now,
+            stored: None,
+        };
+        self.0.insert((group.clone(), partition), awaited);
+    }
+
+    /// True if a member may have begun in this partition, and that is not stored yet.
+    pub fn is_missing(&self, group: &GroupId, partition: TopicIdPartition) -> bool {
+        let awaited = self.0.get(&(group.clone(), partition));
+        awaited.is_some_and(|awaited| awaited.stored.is_none())
+    }
+
+    /// Returns the partitions whose notes are wanted.
+    pub fn wanted(&mut self, now: Duration) -> BTreeSet<TopicIdPartition> {
+        self.0.retain(|_, awaited| now <= awaited.since + NOTE_TIME);
+        self.0.keys().map(|(_, partition)| *partition).collect()
+    }
+
+    /// Returns each group's new beginnings among the notes, which have arrived just `now`. The
+    /// lowest note of the reader wins, since that skips nothing. Its host counts if it can.
+    pub fn find(
+        &mut self,
+        starts: &[Start],
+        now: Duration,
+    ) -> BTreeMap<GroupId, Vec<(TopicIdPartition, Offset)>> {
+        let mut by_client: BTreeMap<_, Vec<&Start>> = BTreeMap::new();
+        for start in starts {
+            let key = (
+                start.partition,
+                start.reader.user.clone(),
+                Arc::clone(&start.reader.client_id),
+            );
+            by_client.entry(key).or_default().push(start);
+        }
+        let mut found: BTreeMap<GroupId, Vec<_>> = BTreeMap::new();
+        self.0.retain(|(group, partition), awaited| {
+            let reader = &awaited.reader;
+            let key = (*partition, reader.user.clone(), Arc::clone(&reader.client_id));
+            let own = by_client.get(&key).into_iter().flatten();
+            let later = own.filter(|start| awaited.since + start.age <= now);
+            let best = later.min_by_key(|start| (start.reader.host != reader.host, start.offset));
+            let offset = best.map(|start| start.offset);
+            let new = offset.filter(|offset| awaited.stored.is_none_or(|stored| *offset < stored));
+            if let Some(offset) = new {
+                found.entry(group.clone()).or_default().push((*partition, offset));
+            }
+            new.is_some() || awaited.stored.is_none() || now < awaited.since + SETTLING
+        });
+        found
+    }
+
+    /// Notes that the coordinator has taken beginnings that were found at `found_at`.
+    pub fn stored(&mut self, group: &GroupId, beginnings: &[(TopicIdPartition, Offset)], found_at: Duration) {
+        for &(partition, offset) in beginnings {
+            let awaited = self.0.get_mut(&(group.clone(), partition));
+            if let Some(awaited) = awaited.filter(|awaited| awaited.since <= found_at) {
+                awaited.stored = Some(offset);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::starts::tests::reader;
+    use crate::tests::{group_id, p};
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    fn start(client_id: &str, host: &str, offset: u64, age: Duration) -> Start {
+        Start {
+            partition: p(1, 0),
+            reader: reader(client_id, host),
+            offset: Offset(offset),
+            age,
+            jump: None,
+        }
+    }
+
+    fn awaiting() -> Beginnings {
+        let mut beginnings = Beginnings::default();
+        beginnings.expect(&group_id(), p(1, 0), &reader("own", "here"), 100 * SECOND);
+        beginnings
+    }
+
+    fn found(beginnings: &mut Beginnings, starts: &[Start], now: Duration) -> Option<u64> {
+        let found = beginnings.find(starts, now).remove(&group_id())?;
+        beginnings.stored(&group_id(), &found, now);
+        Some(found[0].1.0)
+    }
+
+    #[test]
+    fn lowest_later_note_of_the_client_wins_and_its_host_first() {
+        let mut starts = vec![
+            start("other", "here", 1, SECOND),
+            start("own", "here", 2, 6 * SECOND),
+        ];
+        assert_eq!(found(&mut awaiting(), &starts, 105 * SECOND), None);
+        for (host, offset, expected) in [("there", 30, 30), ("here", 50, 50), ("here", 40, 40)] {
+            starts.push(start("own", host, offset, SECOND));
+            assert_eq!(found(&mut awaiting(), &starts, 105 * SECOND), Some(expected));
+        }
+    }
+
+    #[test]
+    fn stored_beginning_is_lowered_only_while_it_settles() {
+        let (mut beginnings, at) = (awaiting(), |offset| [start("own", "here", offset, SECOND)]);
+        assert!(beginnings.is_missing(&group_id(), p(1, 0)));
+        assert_eq!(found(&mut beginnings, &at(50), 102 * SECOND), Some(50));
+        assert!(!beginnings.is_missing(&group_id(), p(1, 0)));
+        assert_eq!(found(&mut beginnings, &at(60), 103 * SECOND), None);
+        assert_eq!(found(&mut beginnings, &at(40), 104 * SECOND), Some(40));
+        assert_eq!(found(&mut beginnings, &at(40), 111 * SECOND), None);
+        assert_eq!(beginnings.wanted(111 * SECOND), BTreeSet::new());
+    }
+}

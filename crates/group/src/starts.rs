@@ -1,0 +1,254 @@
+//! A leader's notes of the offsets at which readers start.
+//!
+//! A client without a position looks up an offset, and fetches from it. The lookup alone proves
+//! nothing, since sarama always asks for both ends. So a *start* is a reader's first fetch after a
+//! lookup, or after OFFSET_OUT_OF_RANGE. Coordinators collect the notes.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use tidelog_types::{Offset, SkipReason, TopicIdPartition, UserName};
+
+/// Time for which a note is kept.
+pub const NOTE_TIME: Duration = Duration::from_mins(10);
+/// Maximum number of pairs of a reader and a partition.
+const MAX_ENTRIES: usize = 100_000;
+/// Maximum number of starts of one pair. Several groups may share a client id and a host.
+const MAX_STARTS: usize = 4;
+
+/// The identity that links a client's requests to a coordinator with those to a leader.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Reader {
+    pub user: Option<UserName>,
+    pub client_id: Arc<str>,
+    pub host: String,
+}
+
+/// A reader's start in a partition.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Start {
+    pub partition: TopicIdPartition,
+    pub reader: Arc<Reader>,
+    pub offset: Offset,
+    /// The time since the fetch, when the leader reported it.
+    pub age: Duration,
+    /// Set if the reader came from an offset that was deleted.
+    pub jump: Option<Jump>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Jump {
+    pub from: Offset,
+    pub log_start: Offset,
+    /// The reason for which the log start last rose.
+    pub reason: SkipReason,
+}
+
+#[derive(Debug, Default)]
+struct Entry {
+    /// Oldest first, each with its time.
+    starts: Vec<(Duration, Offset, Option<Jump>)>,
+    last: Duration,
+}
+
+#[derive(Debug, Default)]
+struct Notes {
+    /// The partitions whose next fetch is a start, with the offset that was out of range.
+    awaited: BTreeMap<TopicIdPartition, (Duration, Option<Offset>)>,
+    started: BTreeMap<TopicIdPartition, Entry>,
+}
+
+impl Notes {
+    fn len(&self) -> usize {
+        self.awaited.len() + self.started.len()
+    }
+}
+
+/// The notes of one broker. Times are on its monotonic clock.
+#[derive(Debug, Default)]
+pub struct Starts {
+    readers: BTreeMap<Arc<Reader>, Notes>,
+    /// An upper bound on the number of entries.
+    count: usize,
+}
+
+impl Starts {
+    /// True if no fetch can be a start.
+    pub fn is_empty(&self) -> bool {
+        self.readers.is_empty()
+    }
+
+    /// Notes that a reader has looked up an offset, or was refused one that is `out_of_range`.
+    pub fn expect(
+        &mut self,
+        reader: &Arc<Reader>,
+        (partition, out_of_range): (TopicIdPartition, Option<Offset>),
+        now: Duration,
+    ) {
+        if self.count >= MAX_ENTRIES {
+            self.make_room(now);
+        }
+        let awaited = &mut self.readers.entry(Arc::clone(reader)).or_default().awaited;
+        let known = awaited.get(&partition).copied();
+        self.count += usize::from(known.is_none());
+        awaited.insert(
+            partition,
+            (now, out_of_range.or(known.and_then(|(_, from)| from))),
+        );
+    }
+
+    /// Notes a reader's fetch. `log` returns a partition's log start and why it last rose.
+    pub fn fetched(
+        &mut self,
+        reader: &Reader,
+        offsets: impl IntoIterator<Item = (TopicIdPartition, Offset)>,
+        now: Duration,
+        log: impl Fn(TopicIdPartition) -> Option<(Offset, SkipReason)>,
+    ) {
+        let Some(notes) = self
+            .readers
+            .get_mut(reader)
+            .filter(|notes| !notes.awaited.is_empty())
+        else {
+            return;
+        };
+        for (partition, offset) in offsets {
+            let Some((_, out_of_range)) = notes.awaited.remove(&partition) else {
+                continue;
+            };
+            let jump = out_of_range.filter(|from| *from < offset).and_then(|from| {
+                let (log_start, reason) = log(partition)?;
+                Some(Jump {
+                    from,
+                    log_start,
+                    reason,
+                })
+            });
+            let entry = notes.started.entry(partition).or_default();
+            if entry.starts.len() >= MAX_STARTS {
+                entry.starts.remove(0);
+            }
+            entry.starts.push((now, offset, jump));
+            entry.last = now;
+        }
+    }
+
+    /// Returns the starts in these partitions, at most the `max` newest.
+    pub fn collect(&self, partitions: &BTreeSet<TopicIdPartition>, now: Duration, max: usize) -> Vec<Start> {
+        let of_readers = self.readers.iter().flat_map(|(reader, notes)| {
+            let wanted = notes
+                .started
+                .iter()
+                .filter(|(partition, _)| partitions.contains(partition));
+            wanted.flat_map(move |(&partition, entry)| {
+                entry.starts.iter().map(move |&(at, offset, jump)| Start {
+                    partition,
+                    reader: Arc::clone(reader),
+                    offset,
+                    age: now.saturating_sub(at),
+                    jump,
+                })
+            })
+        });
+        let mut starts: Vec<_> = of_readers.filter(|start| start.age <= NOTE_TIME).collect();
+        starts.sort_by_key(|start| start.age);
+        starts.truncate(max);
+        starts
+    }
+
+    /// Drops the notes that are too old.
+    pub fn expire(&mut self, now: Duration) {
+        self.readers.retain(|_, notes| {
+            notes.awaited.retain(|_, (at, _)| now <= *at + NOTE_TIME);
+            notes.started.retain(|_, entry| now <= entry.last + NOTE_TIME);
+            notes.len() > 0
+        });
+        self.count = self.readers.values().map(Notes::len).sum();
+    }
+
+    /// Drops a quarter of the entries: of the user that has the most, and first of its readers that
+    /// only look up offsets, as monitors do.
+    fn make_room(&mut self, now: Duration) {
+        self.expire(now);
+        let mut by_user: BTreeMap<_, usize> = BTreeMap::new();
+        for (reader, notes) in &self.readers {
+            *by_user.entry(reader.user.clone()).or_default() += notes.len();
+        }
+        let mut readers: Vec<_> = self.readers.keys().cloned().collect();
+        readers.sort_by_cached_key(|reader| {
+            let notes = &self.readers[reader];
+            Reverse((by_user[&reader.user], notes.started.is_empty(), notes.len()))
+        });
+        for reader in readers {
+            if self.count <= MAX_ENTRIES / 4 * 3 {
+                break;
+            }
+            self.count -= self.readers.remove(&reader).map_or(0, |notes| notes.len());
+        }
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+    use crate::tests::{p, set};
+
+    pub(crate) fn reader(client_id: &str, host: &str) -> Arc<Reader> {
+        Arc::new(Reader {
+            user: None,
+            client_id: client_id.into(),
+            host: host.to_owned(),
+        })
+    }
+
+    fn fetch(starts: &mut Starts, reader: &Reader, offset: u64) {
+        let log = |_| Some((Offset(50), SkipReason::Trim));
+        starts.fetched(reader, [(p(1, 0), Offset(offset))], Duration::ZERO, log);
+    }
+
+    fn noted(starts: &Starts, now: Duration) -> Vec<(u64, Option<u64>)> {
+        let all = starts.collect(&set(&[p(1, 0)]), now, usize::MAX).into_iter();
+        all.map(|start| (start.offset.0, start.jump.map(|jump| jump.from.0)))
+            .collect()
+    }
+
+    #[test]
+    fn only_the_first_fetch_after_a_lookup_is_a_start() {
+        let (mut starts, own) = (Starts::default(), reader("a", "h"));
+        fetch(&mut starts, &own, 3);
+        starts.expect(&own, (p(1, 0), None), Duration::ZERO);
+        fetch(&mut starts, &reader("b", "h"), 5);
+        assert_eq!(noted(&starts, Duration::ZERO), []);
+        fetch(&mut starts, &own, 7);
+        fetch(&mut starts, &own, 9);
+        assert_eq!(noted(&starts, NOTE_TIME), [(7, None)]);
+        assert_eq!(noted(&starts, 2 * NOTE_TIME), []);
+        starts.expire(2 * NOTE_TIME);
+        assert!(starts.is_empty());
+    }
+
+    #[test]
+    fn start_after_a_deleted_offset_is_a_jump() {
+        let (mut starts, own) = (Starts::default(), reader("a", "h"));
+        for (refused, next) in [(20, 80), (900, 80)] {
+            starts.expect(&own, (p(1, 0), Some(Offset(refused))), Duration::ZERO);
+            starts.expect(&own, (p(1, 0), None), Duration::ZERO);
+            fetch(&mut starts, &own, next);
+        }
+        assert_eq!(noted(&starts, Duration::ZERO), [(80, Some(20)), (80, None)]);
+    }
+
+    #[test]
+    fn monitor_of_many_partitions_displaces_no_start() {
+        let (mut starts, own, monitor) = (Starts::default(), reader("a", "h"), reader("monitor", "h"));
+        starts.expect(&own, (p(1, 0), None), Duration::ZERO);
+        fetch(&mut starts, &own, 7);
+        for index in 0..MAX_ENTRIES as u32 + 10 {
+            starts.expect(&monitor, (p(2, index), None), Duration::ZERO);
+        }
+        assert!(starts.count < MAX_ENTRIES);
+        assert_eq!(noted(&starts, Duration::ZERO), [(7, None)]);
+    }
+}
