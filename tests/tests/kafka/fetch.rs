@@ -17,7 +17,7 @@ use tidelog_tests::wait;
 use uuid::Uuid;
 
 /// Builds a fetch for partitions of `t`, each given as (partition, offset, maximum bytes).
-fn fetch(partitions: &[(i32, i64, i32)]) -> FetchRequest {
+pub(crate) fn fetch(partitions: &[(i32, i64, i32)]) -> FetchRequest {
     let partitions = partitions.iter().map(|(partition, from, max_bytes)| {
         FetchPartition::default()
             .with_partition(*partition)

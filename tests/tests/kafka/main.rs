@@ -12,6 +12,7 @@ mod members;
 mod offsets;
 mod order;
 mod polled;
+mod positions;
 mod security;
 mod share;
 mod starting;

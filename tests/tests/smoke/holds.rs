@@ -1,0 +1,169 @@
+//! Groups that rest for days, with the default retention. Days pass by restarts with another clock.
+
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use serde_json::{Value, json};
+use tidelog_client::Client;
+use tidelog_tests::clocks::WrongClocks;
+use tidelog_tests::cluster::{Cluster, READY};
+use tidelog_tests::program::Program;
+use tidelog_tests::small_disk::SmallDisk;
+use tidelog_tests::wait;
+
+const TIMEOUT: Duration = Duration::from_secs(90);
+const DAY: Duration = Duration::from_hours(24);
+const RECORDS: usize = 100;
+const READ: usize = 10;
+
+/// One broker, and a group `billing` that has read a few records of each of its topics.
+struct Site {
+    program: Program,
+    clocks: WrongClocks,
+    cluster: Cluster,
+}
+
+impl Site {
+    async fn start(mut cluster: Cluster) -> Result<Self> {
+        let clocks = WrongClocks::under(&mut cluster)?;
+        let cluster = cluster.started().await?;
+        Ok(Self {
+            program: clocks.program(&cluster),
+            clocks,
+            cluster,
+        })
+    }
+
+    fn fill(&self, topic: &str, flags: &[&str], value_bytes: usize) -> Result<()> {
+        self.program
+            .ok(&[&["topic", "create", topic, "-p", "1"], flags].concat())?;
+        let lines = format!("{}\n", "x".repeat(value_bytes)).repeat(RECORDS);
+        let produce = ["produce", topic, "--compression", "none"];
+        let produced = self.program.run_with_input(&produce, &lines)?;
+        ensure!(produced.status.success(), "{produced:?}");
+        self.consume(topic, &["-n", &READ.to_string()]).map(drop)
+    }
+
+    fn consume(&self, topic: &str, flags: &[&str]) -> Result<usize> {
+        let words = [&["consume", topic, "--group", "billing"], flags].concat();
+        Ok(self.program.ok(&words)?.lines().count())
+    }
+
+    async fn go_to_day(&mut self, day: u32) -> Result<()> {
+        let broker = self.cluster.broker(1);
+        broker.stop().await?;
+        self.clocks.put_forward(broker, DAY * day)?;
+        broker.start()?;
+        broker.wait_ready(READY).await
+    }
+
+    fn log_start(&self, topic: &str) -> Result<Value> {
+        let described = self.program.json(&["topic", "describe", topic, "-o", "json"])?;
+        Ok(described["partitions"][0]["log_start"].clone())
+    }
+
+    async fn until_empty(&self, topic: &str) -> Result<()> {
+        wait::until("retention", TIMEOUT, async || {
+            let start = self.log_start(topic)?;
+            ensure!(start == RECORDS, "{topic} starts at {start}");
+            Ok(())
+        })
+        .await
+    }
+
+    /// Waits until the group's figures for a topic have this value.
+    async fn until_figure(&self, topic: &str, name: &str, wanted: Value) -> Result<Value> {
+        wait::until("a group's figure", TIMEOUT, async || {
+            let described = self
+                .program
+                .json(&["group", "describe", "billing", "-o", "json"])?;
+            let mut topics = described["topics"].as_array().into_iter().flatten();
+            match topics.find(|one| one["topic"] == topic && one[name] == wanted) {
+                Some(figures) => Ok(figures.clone()),
+                None => anyhow::bail!("{name} of {topic} is not {wanted}: {described}"),
+            }
+        })
+        .await
+    }
+
+    async fn until_health_says(&self, words: &str) -> Result<()> {
+        wait::until("a warning", TIMEOUT, async || {
+            let output = self.program.run(&["cluster", "health"])?;
+            let text = String::from_utf8([output.stdout, output.stderr].concat())?;
+            ensure!(output.status.success() && text.contains(words), "{text}");
+            Ok(())
+        })
+        .await
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_the_default_retention_waits_for_a_group_and_only_for_five_weeks() -> Result<()> {
+    let mut site = Site::start(Cluster::prepare(1, false, &[])?).await?;
+    site.fill("orders", &[], 10)?;
+    site.fill("dropped", &[], 10)?;
+    site.fill("chosen", &["--config", "retention.ms=7d"], 10)?;
+
+    site.go_to_day(8).await?;
+    site.until_empty("chosen").await?;
+    site.until_figure("chosen", "lost", json!(RECORDS - READ)).await?;
+    let figures = site.until_figure("orders", "oldest_partition", json!(0)).await?;
+    assert_eq!(figures["lost"], 0);
+    assert_eq!(site.consume("orders", &["-n", "10"])?, 10);
+
+    // The group has used `orders` 32 days ago, and `dropped` 40 days ago.
+    site.go_to_day(40).await?;
+    site.until_empty("dropped").await?;
+    assert_eq!(site.consume("orders", &["--until-end"])?, RECORDS - 20);
+    site.until_empty("orders").await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn health_warns_and_then_a_hold_gives_way_to_a_filling_disk() -> Result<()> {
+    const MIB: u64 = 1 << 20;
+    let mut cluster = Cluster::prepare(1, false, &[])?;
+    let disk = SmallDisk::mount(cluster.broker(1).data_dir(), 600)?;
+    cluster
+        .broker(1)
+        .set_env("TIDELOG__BROKER__MEMORY_BUDGET", "64MiB");
+    let mut site = Site::start(cluster).await?;
+    site.fill("orders", &[], 50_000)?;
+
+    site.go_to_day(8).await?;
+    site.until_health_says("billing").await?;
+    site.until_figure("orders", "lost", json!(0)).await?;
+
+    disk.fill(55 * MIB)?;
+    site.until_empty("orders").await?;
+    site.until_figure("orders", "lost", json!(RECORDS - READ)).await?;
+    let produced = site.program.run_with_input(&["produce", "orders"], "next\n")?;
+    ensure!(produced.status.success(), "{produced:?}");
+    site.program
+        .ok(&["group", "reset-offsets", "billing", "--to-earliest", "--execute"])?;
+    site.until_figure("orders", "skipped", json!({"no_room": RECORDS - READ}))
+        .await?;
+    drop(disk);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn record_that_waits_behind_a_hung_member_shows_with_its_age() -> Result<()> {
+    let mut site = Site::start(Cluster::prepare(1, false, &[])?).await?;
+    let filled_ms = jiff::Timestamp::now().as_millisecond();
+    site.fill("orders", &[], 10)?;
+    site.go_to_day(2).await?;
+    let client = Client::builder(site.cluster.bootstrap()).connect().await?;
+    let mut member = client.group("billing").topics(["orders"]).build().await?;
+    member.recv().await?;
+
+    let figures = site.until_figure("orders", "stuck", json!(true)).await?;
+    assert!(figures["oldest_member"].is_string(), "{figures}");
+    for name in ["oldest_appended", "last_progress"] {
+        let after_ms = figures[name].as_i64().map(|ms| ms - filled_ms);
+        assert!(
+            after_ms.is_some_and(|ms| ms.abs() < 3_600_000),
+            "{name} in {figures}"
+        );
+    }
+    site.until_health_says("billing").await
+}
