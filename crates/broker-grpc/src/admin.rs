@@ -582,8 +582,7 @@ impl Admin for AdminApi {
             let next_token = connections
                 .last()
                 .filter(|_| has_more)
-                .map(|last| last.id.clone())
-                .unwrap_or_default();
+                .map_or_default(|last| last.id.clone());
             v1::ListConnectionsResponse {
                 error: None,
                 connections,

@@ -65,7 +65,7 @@ impl ExchangesApi {
         let is_cut = page.fill(&mut response.exchanges, own.map(encode::exchange));
         let taken = &found.entries[..response.exchanges.len()];
         if is_cut || (found.next.is_some() && taken.len() == found.entries.len()) {
-            response.next_token = taken.last().map(|last| last.name.to_string()).unwrap_or_default();
+            response.next_token = taken.last().map_or_default(|last| last.name.to_string());
         }
         Ok(response)
     }
@@ -111,9 +111,7 @@ impl ExchangesApi {
         Ok(v1::DescribeDeclaredQueueResponse {
             error: None,
             declaration: declared.as_ref().map(encode::declaration),
-            vhost: declared
-                .map(|one| one.vhost.as_str().to_owned())
-                .unwrap_or_default(),
+            vhost: declared.map_or_default(|one| one.vhost.as_str().to_owned()),
             consumers,
             next_token,
         })

@@ -70,11 +70,7 @@ impl QueuesApi {
         let (queues, has_more) = self.service.list(caller, query).await?;
         let mut response = v1::ListQueuesResponse::default();
         if page.fill(&mut response.queues, queues.iter().map(encode::summary)) || has_more {
-            response.next_token = response
-                .queues
-                .last()
-                .map(|last| last.name.clone())
-                .unwrap_or_default();
+            response.next_token = response.queues.last().map_or_default(|last| last.name.clone());
         }
         Ok(response)
     }
@@ -248,7 +244,7 @@ impl Queues for QueuesApi {
             v1::ListDeadLettersResponse {
                 error: None,
                 dead_letters: all.into_iter().map(encode::status).collect(),
-                next_token: next.map(|cursor| cursor.to_string()).unwrap_or_default(),
+                next_token: next.map_or_default(|cursor| cursor.to_string()),
             }
         })))
     }
@@ -299,7 +295,7 @@ impl Queues for QueuesApi {
         Ok(respond(result.await.map(|(all, next)| v1::PeekResponse {
             error: None,
             messages: all.into_iter().map(encode::status).collect(),
-            next_token: next.map(|cursor| cursor.to_string()).unwrap_or_default(),
+            next_token: next.map_or_default(|cursor| cursor.to_string()),
         })))
     }
 

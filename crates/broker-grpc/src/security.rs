@@ -109,11 +109,7 @@ impl Security for SecurityApi {
                 cluster: codes(&rights.cluster),
                 topic: codes(&rights.topic),
                 group: codes(&rights.group),
-                user: caller
-                    .principal
-                    .user()
-                    .map(ToString::to_string)
-                    .unwrap_or_default(),
+                user: caller.principal.user().map_or_default(ToString::to_string),
                 teams: caller
                     .principal
                     .teams()

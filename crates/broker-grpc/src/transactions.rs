@@ -145,7 +145,7 @@ impl Transactions for TransactionsApi {
             let last = listed.last().filter(|_| has_more);
             Ok(v1::ListTransactionsResponse {
                 error: None,
-                next_token: last.map(|last| last.id.to_string()).unwrap_or_default(),
+                next_token: last.map_or_default(|last| last.id.to_string()),
                 transactions: listed.into_iter().map(transaction).collect(),
             })
         };

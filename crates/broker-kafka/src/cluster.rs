@@ -343,12 +343,7 @@ pub(crate) async fn describe(call: Call, request: DescribeClusterRequest) -> Des
             .with_rack(node.rack)
     });
     DescribeClusterResponse::default()
-        .with_cluster_id(
-            image
-                .cluster_id
-                .map(|id| text(&id.to_string()))
-                .unwrap_or_default(),
-        )
+        .with_cluster_id(image.cluster_id.map_or_default(|id| text(&id.to_string())))
         .with_controller_id(controller(&call, &nodes))
         .with_brokers(brokers.collect())
         .with_cluster_authorized_operations(authorized::cluster(

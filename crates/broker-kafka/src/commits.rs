@@ -149,7 +149,7 @@ pub(crate) fn to_commit(
         leader_epoch: u32::try_from(partition.committed_leader_epoch)
             .ok()
             .map(LeaderEpoch),
-        metadata: metadata.map(ToString::to_string).unwrap_or_default(),
+        metadata: metadata.map_or_default(ToString::to_string),
     })
 }
 

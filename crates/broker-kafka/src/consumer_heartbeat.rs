@@ -247,7 +247,7 @@ async fn subscription(
             let names = names.iter().map(|name| name.as_str().parse().map_err(invalid));
             names.collect::<Result<_, Refusal>>()?
         }
-        None => before.map(|before| before.topics().clone()).unwrap_or_default(),
+        None => before.map_or_default(|before| before.topics().clone()),
     };
     let regex = match &request.subscribed_topic_regex {
         Some(regex) => Some(regex.to_string()),
@@ -255,7 +255,7 @@ async fn subscription(
     };
     let assignor = match &request.server_assignor {
         Some(assignor) => assignor.parse()?,
-        None => before.map(Subscription::assignor).unwrap_or_default(),
+        None => before.map_or_default(Subscription::assignor),
     };
     if request.subscribed_topic_names.is_some() && topics.is_empty() && regex.iter().all(String::is_empty) {
         // Allow an empty subscription: the client matches topics against its regex locally, and no

@@ -118,7 +118,7 @@ async fn create_one(
         id: created.topic_id.0,
         partitions: created.partitions,
         replication_factor: created.replication_factor,
-        configs: found.map(|topic| topic.configs.clone()).unwrap_or_default(),
+        configs: found.map_or_default(|topic| topic.configs.clone()),
     })
 }
 

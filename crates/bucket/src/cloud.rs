@@ -350,11 +350,7 @@ fn classify(cause: &str) -> BucketError {
         return BucketError::new(kind, shortened(cause));
     };
     let (status, body) = response.split_once(':').unwrap_or((response, ""));
-    let element = |tag| {
-        body.split_once(tag)
-            .map(|(_, rest)| shortened(rest))
-            .unwrap_or_default()
-    };
+    let element = |tag| body.split_once(tag).map_or_default(|(_, rest)| shortened(rest));
     let (code, message) = (element("<Code>"), element("<Message>"));
     let is_full = code.contains("StorageFull") || format!("{code}{message}").to_lowercase().contains("quota");
     let (kind, advice) = match (status.get(..3).unwrap_or_default(), code.as_str()) {

@@ -182,9 +182,7 @@ impl Plan {
 /// purged.
 fn everything(image: &ClusterImage, before: Option<&ClusterImage>) -> ImageDelta {
     let listed = image.purged().iter().map(|(_, topic)| *topic);
-    let gone = before
-        .map(|before| image.purged_since(before))
-        .unwrap_or_default();
+    let gone = before.map_or_default(|before| image.purged_since(before));
     ImageDelta {
         brokers: image.brokers.keys().copied().collect(),
         topics: image.topics().map(|topic| topic.id).collect(),

@@ -540,11 +540,7 @@ impl<'a> Walk<'a> {
     /// binding goes, or if a new one wins it.
     fn by_hash(&mut self, table: &'a Table, exchange: &Exchange) -> Result<(), Refusal> {
         let hash = match exchange.hashed_header() {
-            Some(name) => fnv(self
-                .header(&name)
-                .map(Value::to_string)
-                .unwrap_or_default()
-                .as_bytes()),
+            Some(name) => fnv(self.header(&name).map_or_default(Value::to_string).as_bytes()),
             None => fnv(self.envelope.keys.first().copied().unwrap_or_default().as_bytes()),
         };
         let mut best = None;

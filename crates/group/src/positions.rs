@@ -159,7 +159,7 @@ impl<'a> Positions<'a> {
     pub(crate) fn assigned(&self) -> &BTreeMap<TopicId, u32> {
         self.assigned.get_or_init(|| {
             let group = self.state.group(self.group);
-            let targeted = group.into_iter().flat_map(|group| group.targeted());
+            let targeted = group.into_iter().flat_map(super::state::Group::targeted);
             let mut counts = BTreeMap::new();
             for id in targeted.chain(self.owners(|_| true).into_keys()) {
                 let count = counts.entry(id.topic_id).or_default();

@@ -212,7 +212,7 @@ impl ChunkEncoder {
 }
 
 fn varint_bytes(value: usize) -> usize {
-    (usize::BITS - value.leading_zeros()).div_ceil(7).max(1) as usize
+    value.bit_width().div_ceil(7).max(1) as usize
 }
 
 pub(crate) fn put_varint(out: &mut impl BufMut, mut value: usize) {

@@ -261,9 +261,7 @@ impl raft_server::Raft for RaftCalls {
         Ok(Response::new(pb::HelloResponse {
             node_id: self.node.0,
             pristine: !initialized,
-            cluster_id: cluster_id
-                .map(|id| id.as_bytes().to_vec().into())
-                .unwrap_or_default(),
+            cluster_id: cluster_id.map_or_default(|id| id.as_bytes().to_vec().into()),
             member_node_ids: self.members(),
             voter_node_ids: self.voters().into_iter().collect(),
             leader: self.leader(),

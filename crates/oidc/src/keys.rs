@@ -99,7 +99,7 @@ impl Key {
 /// Returns the keys of a set that can check a signature. Others, such as keys for encryption, are
 /// skipped.
 pub(crate) fn parse_set(set: &Value) -> Result<Vec<Key>, String> {
-    let listed = set["keys"].as_array().map(Vec::as_slice).unwrap_or_default();
+    let listed = set["keys"].as_array().map_or_default(Vec::as_slice);
     let keys: Vec<_> = listed.iter().filter_map(Key::parse).take(MAX_KEYS + 1).collect();
     match keys.len() {
         0 => Err("the key set has no RSA, P-256, P-384 or Ed25519 key for signatures".to_owned()),

@@ -335,10 +335,7 @@ impl<M: Clone> Outbox<M> {
     }
 
     fn close(&mut self, batch: BatchId) -> Vec<M> {
-        self.batches
-            .remove(&batch)
-            .map(|open| open.messages)
-            .unwrap_or_default()
+        self.batches.remove(&batch).map_or_default(|open| open.messages)
     }
 
     fn apply(&mut self, effects: impl IntoIterator<Item = Effect<Refusal>>) {

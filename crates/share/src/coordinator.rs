@@ -200,10 +200,7 @@ impl Coordinator {
 
     /// Returns what a queue has counted since this coordinator's start.
     pub fn totals(&self, queue: QueueId) -> Totals {
-        self.queues
-            .get(&queue)
-            .map(|queue| queue.totals)
-            .unwrap_or_default()
+        self.queues.get(&queue).map_or_default(|queue| queue.totals)
     }
 
     /// Returns a partition's bounds, and its entries by their last offsets. Some may be void.

@@ -100,8 +100,7 @@ impl Queue {
                 self.partitions.entry(partition).or_default().is_compacted |= is_compacted;
             }
         }
-        let rules_of =
-            |image: Option<&QueueImage>| image.map(|image| Rules::of(&image.settings)).unwrap_or_default();
+        let rules_of = |image: Option<&QueueImage>| image.map_or_default(|image| Rules::of(&image.settings));
         let rules = rules_of(image.as_deref());
         if rules != rules_of(self.image.as_deref()) {
             self.tenants = Tenants::default();

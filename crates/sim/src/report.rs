@@ -106,9 +106,7 @@ pub fn describe(verdict: &Verdict, mutant: Option<&str>) -> String {
             FailureKind::Panic => "panic: ",
         };
         let _ = writeln!(text, "\nseed {}: {panic}{}", verdict.seed, violation.what);
-        let mutant = mutant
-            .map(|mutant| format!(" --mutant {mutant}"))
-            .unwrap_or_default();
+        let mutant = mutant.map_or_default(|mutant| format!(" --mutant {mutant}"));
         let _ = writeln!(
             text,
             "run it again with: cargo xtask sim --seed {}{mutant} --trace",

@@ -151,7 +151,7 @@ async fn read(
         let method = Method::decode(&frame.payload)?;
         let kind = method.kind();
         if response.size <= kept_bytes {
-            response.body.extend(kind.name().bytes().chain([b' ']));
+            response.body.extend(kind.name().bytes().chain(*b" "));
         }
         match method {
             Method::ChannelClose(close) | Method::ConnectionClose(close) => {

@@ -162,7 +162,7 @@ impl Shared {
             // With a name for each poll, a late request to free its locks cannot reach later ones.
             options.worker = format!("poll-{}", request.0);
             let received = self.client.admin().receive(QUEUE, &options).await;
-            let received = received.map(|received| received.messages).unwrap_or_default();
+            let received = received.map_or_default(|received| received.messages);
             let seen = received.iter().map(|message| {
                 Ok(event::QueueMessage {
                     place: self.place(message.record.partition, message.record.offset),

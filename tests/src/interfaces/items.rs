@@ -46,7 +46,7 @@ impl Item {
 
     /// Returns a token of the head, or an empty text.
     pub(super) fn word(&self, index: usize) -> String {
-        self.head.get(index).map(ToString::to_string).unwrap_or_default()
+        self.head.get(index).map_or_default(ToString::to_string)
     }
 
     pub(super) fn has(&self, attribute: &str) -> bool {

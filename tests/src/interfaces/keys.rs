@@ -37,7 +37,7 @@ pub(super) fn configs(sources: &Path) -> Result<Lines> {
 /// Adds the keys of the struct `name`, if there is such a struct.
 fn add_section(prefix: &str, name: &str, sections: &[Item], lines: &mut Lines) {
     let section = sections.iter().find(|item| item.word(1) == name);
-    for field in fields(section.map(Item::contents).unwrap_or_default()) {
+    for field in fields(section.map_or_default(Item::contents)) {
         let option = |start: &str| {
             let mut options = field.attributes.iter().filter(|one| one.starts_with("serde("));
             options.find_map(|one| Some(one.split_once(start)?.1.split('"').next()?.to_owned()))

@@ -166,8 +166,7 @@ fn shows_a_topic_in_full(program: &Program) -> Result<()> {
     let config = |name: &str| {
         let all = topic["effective_configs"]
             .as_array()
-            .map(Vec::as_slice)
-            .unwrap_or_default();
+            .map_or_default(Vec::as_slice);
         let found = all
             .iter()
             .find(|config| config["name"] == name)
@@ -256,7 +255,7 @@ fn shows_a_group_whose_member_owns_nothing(program: &Program) -> Result<()> {
             let output = program.run(&["group", "describe", "idle", "-o", "json"])?;
             let group: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
             let owned = |member: &Value| member["partitions"].as_array().map_or(0, Vec::len);
-            let members = group["members"].as_array().map(Vec::as_slice).unwrap_or_default();
+            let members = group["members"].as_array().map_or_default(Vec::as_slice);
             let mut counts: Vec<usize> = members.iter().map(owned).collect();
             counts.sort_unstable();
             if counts == [0, 1, 1] {

@@ -65,7 +65,7 @@ async fn client_rejects_other_cluster_at_same_address() -> Result<()> {
     cluster.wait_ready(READY).await?;
     let theirs = Client::builder([address.clone()]).connect().await?;
     create(&theirs).await?;
-    let id = |client: &Client| client.cluster_id().map(|id| id.to_string()).unwrap_or_default();
+    let id = |client: &Client| client.cluster_id().map_or_default(|id| id.to_string());
     let names = [id(&client), id(&theirs), address.clone()];
     ensure!(names[0] != names[1], "it is the same cluster");
 

@@ -274,7 +274,7 @@ fn lag_is_a_metric(cluster: &Cluster, lag: u64) -> Result<()> {
 }
 
 fn sum(group: &Value, field: &str) -> u64 {
-    let offsets = group["offsets"].as_array().map(Vec::as_slice).unwrap_or_default();
+    let offsets = group["offsets"].as_array().map_or_default(Vec::as_slice);
     offsets.iter().filter_map(|offset| offset[field].as_u64()).sum()
 }
 

@@ -121,11 +121,7 @@ fn settings_of(options: &QueueOptions) -> (Settings, Refusals) {
 impl Session {
     /// A queue for direct replies has no claim.
     pub(super) fn open_memory_queue(&mut self, id: MemoryQueueId, claim: Option<Claim>) {
-        let (settings, limits) = claim
-            .as_ref()
-            .map(Claim::options)
-            .map(settings_of)
-            .unwrap_or_default();
+        let (settings, limits) = claim.as_ref().map(Claim::options).map_or_default(settings_of);
         let mailbox = Arc::new(QueueMailbox {
             id,
             inbox: Arc::clone(&self.memory.inbox),

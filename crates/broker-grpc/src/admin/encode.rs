@@ -24,8 +24,7 @@ use crate::refusals::invalid_token;
 pub(super) fn cluster_id(image: &ClusterImage) -> Bytes {
     image
         .cluster_id
-        .map(|id| id.as_bytes().to_vec().into())
-        .unwrap_or_default()
+        .map_or_default(|id| id.as_bytes().to_vec().into())
 }
 
 pub(super) fn broker_health(broker_health: BrokerHealth) -> v1::BrokerStanding {

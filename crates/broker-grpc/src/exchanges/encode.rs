@@ -30,7 +30,7 @@ pub(super) fn page<T, C: Clone + Default + Display + FromStr, M: Message>(
     let token = if page.fill(&mut entries, found.entries.iter().skip(sent).map(encode)) {
         format!("{from}.{}", sent + entries.len())
     } else {
-        found.next.map(|next| format!("{next}.0")).unwrap_or_default()
+        found.next.map_or_default(|next| format!("{next}.0"))
     };
     Ok((entries, token))
 }

@@ -14,7 +14,7 @@ pub(super) fn page(mut page: Page, found: &[ListedQueue]) -> v1::ListVhostQueues
     let mut response = v1::ListVhostQueuesResponse::default();
     if page.fill(&mut response.queues, found.iter().map(queue)) || found.len() == MAX_PAGE {
         let last = response.queues.last();
-        response.next_token = last.map(|last| last.name.clone()).unwrap_or_default();
+        response.next_token = last.map_or_default(|last| last.name.clone());
     }
     response
 }
@@ -33,9 +33,7 @@ pub(super) fn queue(one: &ListedQueue) -> v1::VhostQueue {
     let definition = one.shows_configs.then(|| policy_definition(&one.queue));
     v1::VhostQueue {
         name: one.queue.name.to_string(),
-        vhost: declared
-            .map(|own| own.vhost.as_str().to_owned())
-            .unwrap_or_default(),
+        vhost: declared.map_or_default(|own| own.vhost.as_str().to_owned()),
         declaration,
         kind: kind.to_owned(),
         consumer_count: one.consumers as u32,
@@ -78,7 +76,7 @@ fn figures(figures: Figures) -> Option<v1::VhostQueueFigures> {
     else {
         return None;
     };
-    let rates = recent.as_ref().map(rates).unwrap_or_default();
+    let rates = recent.as_ref().map_or_default(rates);
     Some(v1::VhostQueueFigures {
         available: counts.available,
         acquired: counts.acquired,

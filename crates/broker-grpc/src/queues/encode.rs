@@ -39,7 +39,7 @@ pub(super) fn messages(
             receipt: receipt.to_string(),
             delivery,
             lock_ms,
-            topic: topic.map(|topic| topic.name.to_string()).unwrap_or_default(),
+            topic: topic.map_or_default(|topic| topic.name.to_string()),
             partition: receipt.partition.partition.0,
             record: Some(record.into()),
         }
@@ -102,11 +102,7 @@ pub(super) fn summary(one: &QueueDescription) -> v1::QueueSummary {
         oldest_timestamp_ms: one.oldest_ms,
         worker_count: one.worker_count,
         hindrance: one.hindrance.as_ref().map(hindrance),
-        dead_letter_topic: one
-            .dead_letter_topic
-            .as_ref()
-            .map(ToString::to_string)
-            .unwrap_or_default(),
+        dead_letter_topic: one.dead_letter_topic.as_ref().map_or_default(ToString::to_string),
         dead_letters: one.dead_letters,
         policy: policy_name(&one.queue, false),
         operator_policy: policy_name(&one.queue, true),
@@ -134,11 +130,7 @@ fn letter_route(route: &LetterRoute) -> v1::DeadLetterRoute {
         worker_count: one.worker_count,
     });
     v1::DeadLetterRoute {
-        exchange: route
-            .exchange
-            .as_ref()
-            .map(ToString::to_string)
-            .unwrap_or_default(),
+        exchange: route.exchange.as_ref().map_or_default(ToString::to_string),
         queues: queues.collect(),
         others: route.others as u64,
     }
@@ -147,7 +139,7 @@ fn letter_route(route: &LetterRoute) -> v1::DeadLetterRoute {
 pub(crate) fn policy_name(queue: &QueueImage, is_operator: bool) -> String {
     let mut all = queue.extras.governance.iter().flat_map(|own| &own.policies);
     let own = all.find(|policy| policy.is_operator == is_operator);
-    own.map(|policy| policy.name.to_string()).unwrap_or_default()
+    own.map_or_default(|policy| policy.name.to_string())
 }
 
 pub(super) fn description(one: &QueueDescription) -> v1::DescribeQueueResponse {
@@ -198,8 +190,7 @@ pub(super) fn description(one: &QueueDescription) -> v1::DescribeQueueResponse {
             .extras
             .owner
             .as_ref()
-            .map(|owner| owner.user.to_string())
-            .unwrap_or_default(),
+            .map_or_default(|owner| owner.user.to_string()),
     }
 }
 
@@ -208,10 +199,7 @@ pub(super) fn removal(removal: Removal) -> v1::DeleteQueueResponse {
         error: None,
         deleted_topics: removal.deleted_topics.iter().map(ToString::to_string).collect(),
         kept_topics: removal.kept_topics.iter().map(ToString::to_string).collect(),
-        deleted_dead_letter_queue: removal
-            .dead_letter_queue
-            .map(|name| name.to_string())
-            .unwrap_or_default(),
+        deleted_dead_letter_queue: removal.dead_letter_queue.map_or_default(|name| name.to_string()),
     }
 }
 
@@ -237,10 +225,7 @@ pub(super) fn status(status: RecordStatus) -> v1::RecordStatus {
     };
     let dead_letter = match report.phase {
         Phase::Done(Some(Disposition::DeadLetter(partition, offset))) => Some(v1::RecordPosition {
-            topic: status
-                .dead_letter_topic
-                .map(|topic| topic.to_string())
-                .unwrap_or_default(),
+            topic: status.dead_letter_topic.map_or_default(|topic| topic.to_string()),
             partition: partition.0,
             offset: offset.0,
         }),

@@ -168,7 +168,7 @@ pub(super) fn rule_to(rule: &Rule) -> v1::AccessRule {
         },
         prefixed: rule.pattern_type == PatternType::Prefixed,
         deny: rule.permission == Permission::Deny,
-        host: rule.host.map(AclHost::address_text).unwrap_or_default(),
+        host: rule.host.map_or_default(AclHost::address_text),
         prefix_length: rule.host.and_then(AclHost::prefix_length).map(u32::from),
     }
 }
@@ -198,10 +198,10 @@ pub(super) fn secret_to(issued: &IssuedSecret) -> v1::IssuedSecret {
 
 pub(super) fn missing_right_to(refused: &RefusedCall) -> v1::MissingRight {
     v1::MissingRight {
-        user: refused.user.as_ref().map(ToString::to_string).unwrap_or_default(),
+        user: refused.user.as_ref().map_or_default(ToString::to_string),
         operation: refused.operation.code().into(),
         resource: refused.resource.clone(),
-        host: refused.address.map(|host| host.to_string()).unwrap_or_default(),
+        host: refused.address.map_or_default(|host| host.to_string()),
         client_id: refused.client_id.to_string(),
         count: refused.count,
         last_ms: refused.last_ms,

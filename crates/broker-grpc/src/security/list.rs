@@ -155,9 +155,6 @@ impl Cursor {
     ) -> (Vec<M>, String) {
         let (keys, messages): (Vec<_>, Vec<_>) = entries.by_ref().take(self.size).map(encode).unzip();
         let last = keys.last().filter(|_| entries.next().is_some());
-        (
-            messages,
-            last.map(|key| URL_SAFE_NO_PAD.encode(key)).unwrap_or_default(),
-        )
+        (messages, last.map_or_default(|key| URL_SAFE_NO_PAD.encode(key)))
     }
 }

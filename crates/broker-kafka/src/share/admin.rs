@@ -237,7 +237,7 @@ fn offsets(
         });
         let partitions = partitions.collect();
         OffsetsTopic::default()
-            .with_topic_id(found.map(|topic| topic.id.0).unwrap_or_default())
+            .with_topic_id(found.map_or_default(|topic| topic.id.0))
             .with_partitions(partitions)
             .with_topic_name(name)
     };
@@ -329,7 +329,7 @@ pub(crate) async fn delete_offsets(
         let (code, message) = call.outcome(&dropped);
         let deleted = DeletedTopic::default()
             .with_topic_name(topic.topic_name)
-            .with_topic_id(dropped.map(|id| id.0).unwrap_or_default());
+            .with_topic_id(dropped.map_or_default(|id| id.0));
         response
             .responses
             .push(deleted.with_error_code(code).with_error_message(message));

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use tidelog_fair::Resources;
 use tidelog_group::{
-    AssignorName, Command, CommitFailure, Coordinator, Effect, GroupConfig, Join, MemberEpoch, MemberId,
-    OffsetToCommit, Subscription, Topics,
+    AssignorName, Command, CommitFailure, Effect, GroupConfig, Join, MemberEpoch, MemberId, OffsetToCommit,
+    Subscription, Topics,
 };
 use tidelog_record::{BatchBuilder, Compression, NewRecord};
 use tidelog_types::{

@@ -162,7 +162,7 @@ impl Partition {
             .duplicates
             .fetch_add(duplicates as u64, Ordering::Relaxed);
         let produced = AppendInfo {
-            base_offset: plan.records.first().map(|first| first.offset).unwrap_or_default(),
+            base_offset: plan.records.first().map_or_default(|first| first.offset),
             leader_epoch: state.replica().leader().1,
             log_start: state.replica().log().log_start(),
             duplicate: duplicates == ids.len(),

@@ -68,8 +68,7 @@ pub(super) fn state_to(state: &IdState) -> stored::TransactionalIdValue {
         used_ms: state.used_ms,
         cluster_id: state
             .cluster
-            .map(|id| Bytes::copy_from_slice(id.as_bytes()))
-            .unwrap_or_default(),
+            .map_or_default(|id| Bytes::copy_from_slice(id.as_bytes())),
     }
 }
 

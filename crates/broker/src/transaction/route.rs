@@ -84,7 +84,7 @@ async fn exchange(peers: &PeerPool, broker: BrokerId, call: Call) -> Option<Resu
         Call::List(partition, query) => {
             let request = pb::TransactionListing {
                 partition: partition.0,
-                after: query.after.map(String::from).unwrap_or_default(),
+                after: query.after.map_or_default(String::from),
                 max: u32::try_from(query.max).unwrap_or(u32::MAX),
                 only_unfinished: query.only_unfinished,
                 producer_ids: query.producers.into_iter().map(|id| id.0).collect(),

@@ -64,7 +64,7 @@ fn with_values_in_its_help(arg: Arg) -> Arg {
         .filter(|value| !value.is_hide_set())
         .map(value_in_words)
         .collect();
-    let help = arg.get_help().map(ToString::to_string).unwrap_or_default();
+    let help = arg.get_help().map_or_default(ToString::to_string);
     arg.help(format!("{help}: {}", described.join(", ")))
         .hide_possible_values(true)
 }

@@ -100,7 +100,7 @@ fn message(request: ProduceRequest) -> v1::ProduceRequest {
         acks: acks(request.acks).into(),
         timeout_ms: (request.timeout.as_millis() as u32).max(1),
         partitions: request.batches.into_iter().map(partition).collect(),
-        transactional_id: request.transactional_id.map(String::from).unwrap_or_default(),
+        transactional_id: request.transactional_id.map_or_default(String::from),
     }
 }
 

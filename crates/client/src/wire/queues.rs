@@ -74,7 +74,7 @@ pub(crate) async fn describe(channel: Channel, queue: &str, timeout: Duration) -
         partition: proto.partition,
         start_offset: proto.start_offset,
         high_watermark: proto.high_watermark,
-        counts: proto.counts.map(counts).unwrap_or_default(),
+        counts: proto.counts.map_or_default(counts),
         hindrance: proto.hindrance.and_then(hindrance),
     };
     let worker = |proto: v1::QueueWorker| WorkerDescription {
@@ -401,7 +401,7 @@ fn summary(proto: v1::QueueSummary) -> Result<QueueSummary> {
 
 fn position_request(position: &RecordPosition) -> v1::RecordPosition {
     v1::RecordPosition {
-        topic: position.topic.clone().map(Into::into).unwrap_or_default(),
+        topic: position.topic.clone().map_or_default(Into::into),
         partition: position.partition,
         offset: position.offset,
     }

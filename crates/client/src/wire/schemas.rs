@@ -144,10 +144,7 @@ pub(crate) async fn import(
         id: id.0,
         version: version.0,
         deleted,
-        guid: new
-            .guid
-            .map(|guid| guid.as_bytes().to_vec().into())
-            .unwrap_or_default(),
+        guid: new.guid.map_or_default(|guid| guid.as_bytes().to_vec().into()),
     };
     registration(received(client(channel).import(request(message, timeout)).await)?)
 }

@@ -215,7 +215,7 @@ impl SchemaImage {
     pub fn own_settings(&self, subject: Option<&Subject>) -> (SchemaSettings, Switches) {
         match subject.map(|subject| self.subject(subject)) {
             None => (self.state.settings, self.state.switches),
-            Some(own) => own.map(|own| (own.settings, own.switches)).unwrap_or_default(),
+            Some(own) => own.map_or_default(|own| (own.settings, own.switches)),
         }
     }
 

@@ -60,7 +60,7 @@ async fn details(session: &Session, snapshot: &Snapshot, brokers: &[&BrokerDescr
     };
     let survey = moves.as_ref().map(|moves| &moves.survey);
     let roles = survey.map_or(&[][..], |survey| survey.newest.brokers.as_slice());
-    let retiring = survey.map(Survey::retiring).unwrap_or_default();
+    let retiring = survey.map_or_default(Survey::retiring);
     let detail = |broker: &&BrokerDescription| {
         let (id, mut shown) = (broker.broker_id, summary(snapshot, broker));
         let role = roles.iter().find(|role| role.broker_id == id);

@@ -124,7 +124,7 @@ pub(super) async fn alarms(call: Call) -> Answer {
 
 async fn cluster_name(call: &Call) -> Result<String, Error> {
     let id = call.session.admin().describe_cluster().await?.cluster_id;
-    Ok(id.map(|id| id.to_string()).unwrap_or_default())
+    Ok(id.map_or_default(|id| id.to_string()))
 }
 
 async fn all_nodes(call: &Call) -> Result<Vec<Value>, Error> {

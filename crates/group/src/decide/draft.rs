@@ -353,7 +353,7 @@ impl<'a> Draft<'a> {
     /// Returns a member's assignment from before this decision.
     fn before(&self, member: &MemberId) -> Arc<CurrentAssignment> {
         let group = self.context.state.group(&self.id);
-        group.map(|group| group.current(member)).unwrap_or_default()
+        group.map_or_default(|group| group.current(member))
     }
 
     pub(super) fn has_records(&self) -> bool {

@@ -18,9 +18,7 @@ pub(super) fn join(context: Context<'_>, request: RequestId, stream: StreamId, j
         .state
         .group(&join.group)
         .filter(|_| join.epoch != MemberEpoch::NONE);
-    let current = current
-        .map(|group| group.current(&join.member))
-        .unwrap_or_default();
+    let current = current.map_or_default(|group| group.current(&join.member));
     let session = context.sessions.get(&join.group, &join.member);
     let old = session.and_then(|session| session.poll.as_ref());
     let old = old.filter(|_| join.epoch != MemberEpoch::NONE);

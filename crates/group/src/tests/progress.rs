@@ -187,7 +187,7 @@ fn deleted_topic_counts_its_last_known_lag() {
     rounds.commit(70);
     rounds.run(0);
     rounds.image = ClusterImage::default();
-    rounds.bench.show(super::positions::level_7(&[]));
+    rounds.bench.show(positions::level_7(&[]));
     let deletion = Observation::TopicDeleted(name("t1"), topic_id(1), 30);
     assert_eq!(rounds.run(0).deletions, [(group_id(), deletion)]);
 }

@@ -21,8 +21,7 @@ impl Check for BelowHighWatermark {
         };
         let high_watermark = world
             .replica(*partition, *broker)
-            .map(|replica| replica.high_watermark)
-            .unwrap_or_default();
+            .map_or_default(|replica| replica.high_watermark);
         if *until <= high_watermark {
             return Ok(());
         }

@@ -20,15 +20,12 @@ impl Check for WithinLog {
         let evicting = world
             .partition(*partition)
             .filter(|known| known.archive.is_evictable);
-        let (log_start, end) = world
-            .replica(*partition, *broker)
-            .map(|replica| {
-                (
-                    evicting.map_or(replica.log_start, |known| known.archive_start(replica)),
-                    replica.end,
-                )
-            })
-            .unwrap_or_default();
+        let (log_start, end) = world.replica(*partition, *broker).map_or_default(|replica| {
+            (
+                evicting.map_or(replica.log_start, |known| known.archive_start(replica)),
+                replica.end,
+            )
+        });
         if (log_start..=end).contains(offset) {
             return Ok(());
         }

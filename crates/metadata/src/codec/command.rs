@@ -72,7 +72,7 @@ pub(crate) fn to_message(command: &Command) -> pb::ClusterCommand {
         }),
         Command::RestoreTopic(restore) => Kind::RestoreTopic(pb::RestoreTopicCommand {
             topic_id: bytes(restore.topic_id.as_bytes()),
-            name: restore.name.as_ref().map(ToString::to_string).unwrap_or_default(),
+            name: restore.name.as_ref().map_or_default(ToString::to_string),
         }),
         Command::PurgeTopics(purge) => Kind::PurgeTopics(pb::PurgeTopicsCommand {
             topic_ids: purge.topics.iter().map(|id| bytes(id.as_bytes())).collect(),

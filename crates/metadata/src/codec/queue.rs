@@ -224,10 +224,7 @@ fn owner_to(owner: &QueueOwner) -> pb::QueueOwnerRecord {
     pb::QueueOwnerRecord {
         user: owner.user.to_string(),
         teams: owner.teams.iter().map(ToString::to_string).collect(),
-        address: owner
-            .address
-            .map(|address| address.to_string())
-            .unwrap_or_default(),
+        address: owner.address.map_or_default(|address| address.to_string()),
     }
 }
 
@@ -257,11 +254,7 @@ fn move_to(task: &MoveTask) -> pb::MoveTaskRecord {
     pb::MoveTaskRecord {
         id: task.id,
         state: state.into(),
-        destination: task
-            .destination
-            .as_ref()
-            .map(ToString::to_string)
-            .unwrap_or_default(),
+        destination: task.destination.as_ref().map_or_default(ToString::to_string),
         max_per_second: task.max_per_second,
         moved: task.moved,
         to_move: task.to_move,

@@ -107,7 +107,7 @@ pub(crate) fn applied_to(last_applied: Option<&LogId>, membership: &StoredMember
 }
 
 pub(crate) fn applied_from(applied: pb::AppliedState) -> (Option<LogId>, StoredMembership) {
-    let membership = applied.membership.map(membership_from).unwrap_or_default();
+    let membership = applied.membership.map_or_default(membership_from);
     let log_id = applied.membership_log_id.as_ref().map(log_id_from);
     (
         applied.last_applied.as_ref().map(log_id_from),

@@ -157,7 +157,7 @@ fn user_to(name: &UserName, user: &User) -> pb::UserRecord {
 
 fn user_from(record: pb::UserRecord) -> Result<User, DecodeError> {
     let imported = record.imported.map(imported_from).transpose()?;
-    let user = imported.map(User::with_imported).unwrap_or_default();
+    let user = imported.map_or_default(User::with_imported);
     let mut verifiers = record.verifiers.into_iter();
     verifiers.try_fold(user.with_root_vhost(&record.root_vhost), |user, verifier| {
         Ok(user.with(mechanism(verifier.mechanism)?, Some(verifier_from(&verifier))))
@@ -267,7 +267,7 @@ fn revocation_to(digest: &Digest, expires_ms: i64) -> pb::RevocationRecord {
 }
 
 fn text_or_empty(value: Option<&impl ToString>) -> String {
-    value.map(ToString::to_string).unwrap_or_default()
+    value.map_or_default(ToString::to_string)
 }
 
 fn name(text: &str) -> Result<UserName, DecodeError> {

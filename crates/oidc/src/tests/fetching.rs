@@ -61,10 +61,7 @@ impl Rig {
 
     fn trouble(&self) -> String {
         let status = self.providers.statuses().next().unwrap();
-        status
-            .trouble
-            .map(|trouble| trouble.to_string())
-            .unwrap_or_default()
+        status.trouble.map_or_default(|trouble| trouble.to_string())
     }
 }
 

@@ -51,9 +51,7 @@ impl Builder<'_> {
             return Err(stale(one.span.last, "was never delivered by this queue"));
         };
         let live = one.span.overlap(Span::new(bounds.start, Offset::MAX));
-        let open = live
-            .map(|live| self.list(one.partition).within(live))
-            .unwrap_or_default();
+        let open = live.map_or_default(|live| self.list(one.partition).within(live));
         let finishes = matches!(one.outcome, Outcome::Accept | Outcome::Missing);
         if !finishes && open.iter().map(|(span, _)| span.count()).sum::<u64>() < one.span.count() {
             return Err(stale(one.span.first, "was already acknowledged or deleted"));

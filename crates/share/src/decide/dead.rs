@@ -85,7 +85,7 @@ impl<'a> Builder<'a> {
         cause: DeadCause,
     ) {
         let settings = self.settings().filter(|_| self.context.at.is_level_six);
-        state.duty = settings.map(Duty::of).unwrap_or_default();
+        state.duty = settings.map_or_default(Duty::of);
         if self.partition(id).is_some_and(|own| own.retries.is_running()) {
             self.note_partition(id, PartitionNote::Died(span));
         }

@@ -187,8 +187,7 @@ pub(crate) fn encode_directory(identity: &DirectoryIdentity) -> Vec<u8> {
         broker_id: identity.broker.get(),
         cluster_id: identity
             .cluster
-            .map(|id| id.as_bytes().to_vec())
-            .unwrap_or_default()
+            .map_or_default(|id| id.as_bytes().to_vec())
             .into(),
     })
 }

@@ -99,9 +99,7 @@ impl Names {
 
     pub fn queue(&self, queue: &VhostQueue) -> QueueEntry {
         let ((vhost, name), declared) = (self.place_of(queue), queue.declaration.as_ref());
-        let mut arguments = declared
-            .map(|own| arguments_json(&own.arguments))
-            .unwrap_or_default();
+        let mut arguments = declared.map_or_default(|own| arguments_json(&own.arguments));
         arguments.insert("x-queue-type".to_owned(), queue.kind.as_str().into());
         QueueEntry {
             name: name.to_owned(),

@@ -90,7 +90,7 @@ fn finding(
         ),
     };
     let broker = is_local.then_some(id);
-    let place = broker.map(|id| format!(" at broker {id}")).unwrap_or_default();
+    let place = broker.map_or_default(|id| format!(" at broker {id}"));
     HealthFinding {
         severity,
         broker,

@@ -143,8 +143,7 @@ mod tests {
         history
             .check(10, &found)
             .err()
-            .map(|error| error.to_string())
-            .unwrap_or_default()
+            .map_or_default(|error| error.to_string())
     }
 
     #[test]

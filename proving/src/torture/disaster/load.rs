@@ -133,7 +133,7 @@ async fn work(client: &Client, history: &Mutex<History>, accepts: fn(u64) -> boo
     loop {
         let received = admin.receive(QUEUE, &options).await;
         let (mut numbers, mut all) = (Vec::new(), Vec::new());
-        for message in received.map(|received| received.messages).unwrap_or_default() {
+        for message in received.map_or_default(|received| received.messages) {
             let number = number(message.record.key.as_deref())?;
             if accepts(number) {
                 history.lock().accepts.entry(number).or_default();

@@ -85,7 +85,7 @@ impl Storm {
                 if let Ok(group) = self
                     .rig
                     .groups
-                    .read(&GROUP.parse().unwrap(), tidelog_group::Coordinator::describe)
+                    .read(&GROUP.parse().unwrap(), |groups, id| groups.describe(id, 0))
                     .await
                 {
                     let owned: usize = group.members.iter().map(|member| member.owned.len()).sum();

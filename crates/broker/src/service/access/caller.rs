@@ -152,9 +152,7 @@ impl Caller {
 
     /// Returns the caller's host, or an empty string if it is unknown.
     pub fn host(&self) -> String {
-        self.address
-            .map(|address| address.to_string())
-            .unwrap_or_default()
+        self.address.map_or_default(|address| address.to_string())
     }
 }
 

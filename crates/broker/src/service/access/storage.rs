@@ -36,7 +36,7 @@ impl Caller {
     /// Describes the users whose topics have reached their quota at this broker.
     pub(in crate::service) fn reached_quotas(&self) -> Vec<Explanation> {
         let authorizer = self.listener.authorizer.as_ref();
-        authorizer.map(|own| own.stored.reached()).unwrap_or_default()
+        authorizer.map_or_default(|own| own.stored.reached())
     }
 }
 

@@ -121,11 +121,7 @@ impl Facts<'_> {
         if let Some(stop) = bucket.stop {
             return stopped(stop);
         }
-        let cause = bucket
-            .error
-            .as_ref()
-            .map(|error| format!(": {error}"))
-            .unwrap_or_default();
+        let cause = bucket.error.as_ref().map_or_default(|error| format!(": {error}"));
         if let Some(broker) = bucket.awaited.first() {
             let fact = format!(
                 "uploads have not begun, because broker {broker} has not read the first restore point{cause}"
@@ -190,7 +186,7 @@ impl Facts<'_> {
             return vec![(ProblemKind::Stop, fact.to_owned(), SET_URL)];
         };
         let own_stop = self.local_stop.filter(|_| self.image.bucket.stop.is_none());
-        let mut found = own_stop.map(stopped).unwrap_or_default();
+        let mut found = own_stop.map_or_default(stopped);
         let check_store = "check the store, and the network to it";
         if let Some(failure) = &store.failure {
             let advice = match failure.error.kind {

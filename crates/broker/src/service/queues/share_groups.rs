@@ -216,8 +216,7 @@ impl QueueService {
         let image = self.image();
         Ok(image
             .queue_by_name(name)
-            .map(|queue| configs::effective(&queue.configs_in_force()))
-            .unwrap_or_default())
+            .map_or_default(|queue| configs::effective(&queue.configs_in_force())))
     }
 
     /// Makes a queue forget all about these partitions, and begin again at these offsets.

@@ -103,7 +103,7 @@ impl QueueService {
         queue: &QueueImage,
         authorizer: Option<&Authorizer>,
     ) {
-        let users = authorizer.map(|own| own.stored.nearly_full()).unwrap_or_default();
+        let users = authorizer.map_or_default(|own| own.stored.nearly_full());
         let own = self.candidates(&users, queue.extras.own_topic.into_iter());
         let _ = timeout(
             DELETION_WAIT,

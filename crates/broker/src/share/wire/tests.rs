@@ -172,7 +172,7 @@ fn calls_round_trip() {
         }),
         Call::HasGroup("billing".parse().unwrap()),
         Call::GroupNeeds(vec![partition()], 5),
-        Call::Starts(vec![partition()]),
+        Call::Starts([partition()].into()),
         Call::Waiting(vec![(partition(), Offset(6))]),
         Call::Disk,
         Call::HasReader(PartitionIndex(3), TopicId::from_slice(&[7; 16]).unwrap()),

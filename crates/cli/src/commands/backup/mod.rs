@@ -114,7 +114,7 @@ pub(crate) fn run(flags: &Flags) -> Result<()> {
     let (moment, mut pace) = (moment::take(flags, owner)?, Pace::new(flags.rate));
     let (copied_bytes, size_bytes) = loop {
         let next = destination.next()?;
-        let known = earlier.take().map(|earlier| earlier.files).unwrap_or_default();
+        let known = earlier.take().map_or_default(|earlier| earlier.files);
         let copied_bytes = copy(
             &moment,
             (&destination.latest(), &known),

@@ -59,11 +59,7 @@ pub(super) async fn revoke(file: &Path, flags: &Flags) -> Result<()> {
 
 pub(super) async fn list(flags: &Flags) -> Result<()> {
     let revoked = flags.connect.admin().await?.list_revoked_certificates().await?;
-    let files = flags
-        .folder
-        .as_deref()
-        .map(certificates_below)
-        .unwrap_or_default();
+    let files = flags.folder.as_deref().map_or_default(certificates_below);
     let show = |revoked: &RevokedCertificate| {
         let found = files.iter().find(|(_, known)| known.digest == revoked.digest);
         ShownRevocation {

@@ -259,9 +259,7 @@ impl ShownCluster {
                 .as_ref()
                 .and_then(|standing| standing.since_contact)
                 .map(|since| since.as_millis() as u64),
-            unready_reasons: standing
-                .map(|standing| standing.unready_reasons)
-                .unwrap_or_default(),
+            unready_reasons: standing.map_or_default(|standing| standing.unready_reasons),
         }
     }
 

@@ -114,7 +114,7 @@ async fn delete_with_topic(admin: &Admin, queue: &str) -> Result<Option<Undo>> {
         );
     }
     if deletion.deleted_topics.is_empty() && deletion.kept_topics.is_empty() {
-        let topics = before.map(|it| it.summary.topics).unwrap_or_default();
+        let topics = before.map_or_default(|it| it.summary.topics);
         if topics.is_empty() {
             report!(
                 "tidelog: warning: no topic was deleted with queue \"{queue}\"; use `tidelog topic delete`"

@@ -13,7 +13,7 @@ const BITS_PER_SURVIVOR: usize = 4;
 const VERSION: usize = 8;
 
 fn bits(old: Option<ClusterId>, survivor: BrokerId) -> u128 {
-    let old = old.map(|old| old.0).unwrap_or_default();
+    let old = old.map_or_default(|old| old.0);
     let hash = Sha256::new()
         .chain_update(old)
         .chain_update(survivor.get().to_be_bytes())

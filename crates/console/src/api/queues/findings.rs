@@ -57,8 +57,7 @@ async fn with_sources(admin: &Admin, finding: HealthFinding) -> HealthFinding {
     let sources = admin
         .queue_details(name)
         .await
-        .map(|it| it.source_queues)
-        .unwrap_or_default();
+        .map_or_default(|it| it.source_queues);
     let Some(first) = sources.first() else {
         return finding;
     };

@@ -236,7 +236,7 @@ impl<'a> Change<'a> {
     fn numbered(&self) -> GroupValue {
         let wall_ms = self.context.now.wall_ms;
         let known = self.context.state.group(self.id);
-        let before = known.map(Group::value).unwrap_or_default();
+        let before = known.map_or_default(Group::value);
         GroupValue {
             epoch: GroupEpoch(self.group.newest),
             empty_since_ms: if self.is_written {
@@ -281,8 +281,7 @@ impl ClassicGroup {
                 instance_id: member.value.instance_id.clone(),
                 metadata: matching
                     .next()
-                    .map(|protocol| Arc::clone(&protocol.metadata))
-                    .unwrap_or_default(),
+                    .map_or_default(|protocol| Arc::clone(&protocol.metadata)),
             }
         });
         members.collect()
@@ -294,9 +293,7 @@ impl ClassicGroup {
         ClassicAssignment {
             protocol_type: Arc::clone(&self.protocol_type),
             protocol: self.protocol.clone(),
-            assignment: member
-                .map(|member| Arc::clone(&member.assignment))
-                .unwrap_or_default(),
+            assignment: member.map_or_default(|member| Arc::clone(&member.assignment)),
         }
     }
 

@@ -404,7 +404,7 @@ impl Dispatcher {
         let (grant, handout, mut deliveries) = (fetch.acquire.grant, fetch.handout?, Vec::new());
         for (partition, read) in fetch.reads {
             let coverage = read.as_ref().map(|read| read.coverage);
-            let records = read.map(|read| read.records).unwrap_or_default();
+            let records = read.map_or_default(|read| read.records);
             let found: Vec<_> = records.iter().map(|record| record.offset).collect();
             for request in dispatch::settle((grant, &handout), partition, &found, coverage) {
                 self.add(request, Purpose::Own, Duration::ZERO);

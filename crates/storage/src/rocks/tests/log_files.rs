@@ -166,7 +166,7 @@ fn damaged_frames_are_refused_without_changes() {
         assert!(inside.damage().is_some_and(|what| what.contains("00000001.log")));
         assert_eq!(inside.batches(local, Offset(0)).unwrap().count(), 1);
         drop(inside);
-        assert!(contents(copy.path()) == before);
+        assert_eq!(contents(copy.path()), before);
     }
 }
 
@@ -215,7 +215,7 @@ fn read_only_open_after_kill_replays_without_changes() {
         let batches: Result<Vec<_>, _> = inside.batches(local, Offset(0)).unwrap().collect();
         assert_eq!((batches.unwrap().len(), inside.damage()), (61, None));
     }
-    assert!(contents(copy.path()) == before);
+    assert_eq!(contents(copy.path()), before);
 }
 
 #[test]

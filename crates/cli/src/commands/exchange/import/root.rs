@@ -53,7 +53,7 @@ pub(super) fn settle(file: &mut Definitions, cluster: &Inventory, choice: Choice
                 .map(String::as_str)
         } else {
             let is_taken = cluster.root_vhosts.values().any(|taken| taken == root);
-            Some(root).filter(|_| is_taken || (!has_entities && !cluster.queues.is_empty()))
+            (is_taken || (!has_entities && !cluster.queues.is_empty())).then_some(root)
         };
         if let Some(other) = other {
             bail!(
