@@ -1,5 +1,7 @@
 //! The codec as a whole.
 
+use std::assert_matches;
+
 use bytes::{Buf, Bytes, BytesMut};
 
 use crate::limits::{MAX_BODY_BYTES, MAX_FRAME_BYTES};
@@ -89,7 +91,7 @@ fn frame_out_of_order_is_unexpected() {
 #[test]
 fn oversized_body_is_refused_and_skipped() {
     let all = read([PUBLISH, HEADER, BODY, DECLARE].concat(), 1);
-    assert!(matches!(all[..], [Err(ReplyCode::PreconditionFailed), Ok(_)]));
+    assert_matches!(all[..], [Err(ReplyCode::PreconditionFailed), Ok(_)]);
 }
 
 #[test]
@@ -109,7 +111,7 @@ fn long_reply_text_is_cut_between_characters() {
     let error = ReplyCode::NotFound.because("ü".repeat(200));
     let mut payload = Vec::new();
     Method::ChannelClose(Close::of(&error, None)).encode(&mut payload);
-    assert!(matches!(Method::decode(&payload), Ok(Method::ChannelClose(close)) if close.text.len() == 254));
+    assert_matches!(Method::decode(&payload), Ok(Method::ChannelClose(close)) if close.text.len() == 254);
 }
 
 #[test]

@@ -92,6 +92,8 @@ fn is_transient(error: &Refusal) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     fn log_error(code: ErrorCode) -> Refusal {
@@ -138,11 +140,11 @@ mod tests {
         let mut leadership = Leadership::new(Offset(3));
         let error = log_error(ErrorCode::NotLeaderOrFollower);
         while leadership.load_failed(&error) < Some(MAX_PAUSE) {
-            assert!(matches!(leadership.while_loading(), NotServed::Loading));
+            assert_matches!(leadership.while_loading(), NotServed::Loading);
         }
-        assert!(matches!(leadership.while_loading(), NotServed::NotHere));
+        assert_matches!(leadership.while_loading(), NotServed::NotHere);
         leadership.loaded();
-        assert!(matches!(leadership.while_loading(), NotServed::Loading));
+        assert_matches!(leadership.while_loading(), NotServed::Loading);
     }
 
     #[test]

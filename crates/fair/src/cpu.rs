@@ -13,6 +13,7 @@ mod lanes;
 mod tests;
 
 use std::future::poll_fn;
+use std::mem::DropGuard;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
@@ -66,14 +67,6 @@ struct State {
     unused_threads: usize,
 }
 
-struct SetOnDrop(Arc<AtomicBool>);
-
-impl Drop for SetOnDrop {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
-    }
-}
-
 impl Cpu {
     /// One party may use `threads` at once.
     pub(crate) fn new(threads: usize) -> Self {
@@ -100,7 +93,7 @@ impl Cpu {
         work: impl FnOnce(&Arc<AtomicBool>) -> T + Send + 'static,
     ) -> Result<T, JoinError> {
         let (cpu, has_left) = (self.clone(), Arc::new(AtomicBool::new(false)));
-        let _caller = SetOnDrop(Arc::clone(&has_left));
+        let _caller = DropGuard::new(Arc::clone(&has_left), |flag| flag.store(true, Ordering::Relaxed));
         let working = tokio::task::spawn_blocking(move || {
             let begun = Instant::now();
             let result = work(&has_left);

@@ -1,6 +1,8 @@
 //! Generates requests of every API and version from their shapes, and decodes them with an
 //! independent implementation.
 
+use std::assert_matches;
+
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::{
     ApiKey, ApiVersionsRequest, ApiVersionsResponse, MetadataRequest, RequestKind, ResponseHeader,
@@ -270,7 +272,7 @@ fn overlong_name_with_many_partitions_is_refused() {
         Walk::new(&body, 5, api.shape).part(api.shape.fields)
     };
     assert_eq!((walk(249, 100_000), walk(30_000, 3)), (Ok(()), Ok(())));
-    assert!(matches!(walk(30_000, 100), Err(ShapeError::TooMany(_))));
+    assert_matches!(walk(30_000, 100), Err(ShapeError::TooMany(_)));
 }
 
 #[test]

@@ -83,6 +83,8 @@ impl Arrivals {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -94,6 +96,6 @@ mod tests {
             assert!(arrivals.marks.len() < 2 * MAX_MARKS);
         }
         let times: Vec<_> = arrivals.times(Span::of(Offset(9000))).collect();
-        assert!(matches!(times[..], [(1, 870_000..=900_000)]), "{times:?}");
+        assert_matches!(times[..], [(1, 870_000..=900_000)], "{times:?}");
     }
 }

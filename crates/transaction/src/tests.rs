@@ -2,6 +2,7 @@
 
 mod late;
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -392,7 +393,7 @@ fn join_without_adding_needs_an_added_partition() {
             origin: None,
         })
     };
-    assert!(matches!(rig.ask(verify(0)), Some(Ok(Reply::Number(_)))));
+    assert_matches!(rig.ask(verify(0)), Some(Ok(Reply::Number(_))));
     assert_eq!(rig.ask(verify(1)), Some(Err(InvalidTxnState)));
     assert_eq!(rig.join(producer, &[4]), Err(UnknownTopicOrPartition));
 }

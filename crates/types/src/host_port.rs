@@ -190,6 +190,8 @@ impl fmt::Display for HostPort {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     fn parse(text: &str) -> Result<HostPort, InvalidHostPort> {
@@ -240,7 +242,7 @@ mod tests {
             assert_eq!(not(text), InvalidHostPort::BadHost(text.to_owned()));
         }
         let long = format!("{}:1", "a.".repeat(200));
-        assert!(matches!(not(&long), InvalidHostPort::BadHost(shown) if shown.len() == MAX_SHOWN));
+        assert_matches!(not(&long), InvalidHostPort::BadHost(shown) if shown.len() == MAX_SHOWN);
     }
 
     #[test]

@@ -1,6 +1,7 @@
 mod history;
 mod world;
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -499,10 +500,7 @@ fn r38_claim_stops_the_cluster_that_took_the_objects() {
         claimant.objects.replace(loser.objects.take());
         assert_eq!(done(round(claimant)), Err(Stop::Successor.into()));
         done(claimant.propose(done(claim(claimant)).unwrap().unwrap())).unwrap();
-        assert!(matches!(
-            done(find(claimant, Query::default())),
-            Err(FindError::Several(_))
-        ));
+        assert_matches!(done(find(claimant, Query::default())), Err(FindError::Several(_)));
         claimant.round();
         assert_eq!(
             done(find(claimant, Query::default())).unwrap().chosen.name,

@@ -1,5 +1,6 @@
 //! Tests of the service over loopback gRPC, on an in-memory log.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -578,7 +579,7 @@ async fn wrong_broker_redirects_to_coordinator() {
         .unwrap()
         .into_inner();
     let ended = events.message().await.unwrap().unwrap().event;
-    assert!(matches!(ended, Some(Event::Ended(error)) if error.leader == Some(right)));
+    assert_matches!(ended, Some(Event::Ended(error)) if error.leader == Some(right));
     assert!(rig.groups.runtime().shards().is_empty());
 }
 

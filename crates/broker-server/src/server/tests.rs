@@ -12,6 +12,7 @@ mod timeouts;
 mod topic_ids;
 mod wrong_listener;
 
+use std::assert_matches;
 use std::path::Path;
 use std::time::Duration;
 
@@ -276,10 +277,7 @@ async fn directory_or_port_conflict_is_refused_with_remedy() {
     let Err(error) = Server::start(config(dir.path(), free_port())).await else {
         panic!("two brokers share a directory")
     };
-    assert!(
-        matches!(error, StartError::Open(OpenError::Locked { .. })),
-        "{error}"
-    );
+    assert_matches!(error, StartError::Open(OpenError::Locked { .. }), "{error}");
 
     let other = tempfile::tempdir().unwrap();
     let mut on_taken_port = config(other.path(), free_port());

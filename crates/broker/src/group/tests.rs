@@ -1,6 +1,7 @@
 //! Tests of group coordinators on an in-memory log. Each test controls the log's replication,
 //! errors and leadership.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -300,7 +301,7 @@ async fn refused_append_changes_nothing_and_is_retriable() {
     assert_eq!(refused.code, ErrorCode::CoordinatorNotAvailable);
     assert!(refused.code.is_retriable());
     let (_session, mut events) = rig.join("a").await;
-    assert!(matches!(next(&mut events).await, Effect::End { error: Some(e), .. } if e.code.is_retriable()));
+    assert_matches!(next(&mut events).await, Effect::End { error: Some(e), .. } if e.code.is_retriable());
     rig.log.refuse(rig.partition, None);
     assert_eq!(rig.committed().await, Ok(None));
     assert_eq!(rig.commit("inventory", 2).await.unwrap(), Ok(vec![]));
@@ -311,11 +312,11 @@ async fn refused_append_changes_nothing_and_is_retriable() {
 async fn losing_leadership_ends_every_stream() {
     let rig = Rig::serving().await;
     let (_session, mut events) = rig.join("a").await;
-    assert!(matches!(next(&mut events).await, Effect::Joined { .. }));
-    assert!(matches!(next(&mut events).await, Effect::Assign { .. }));
+    assert_matches!(next(&mut events).await, Effect::Joined { .. });
+    assert_matches!(next(&mut events).await, Effect::Assign { .. });
     rig.groups.runtime().resign(rig.partition);
     let end = next(&mut events).await;
-    assert!(matches!(end, Effect::End { error: Some(e), .. } if e.code == ErrorCode::NotCoordinator));
+    assert_matches!(end, Effect::End { error: Some(e), .. } if e.code == ErrorCode::NotCoordinator);
     assert_eq!(events.recv().await, None);
 }
 
@@ -337,7 +338,7 @@ async fn added_partitions_are_pushed_to_members() {
     next(&mut events).await;
     rig.topics.send_replace(topics(&[("orders", 5)]));
     let pushed = next(&mut events).await;
-    assert!(matches!(pushed, Effect::Assign { partitions, .. } if partitions.len() == 5));
+    assert_matches!(pushed, Effect::Assign { partitions, .. } if partitions.len() == 5);
 }
 
 #[tokio::test]

@@ -168,7 +168,7 @@ mod tests {
             names,
             format!("{id}-0, {id}-1, {id}-2, {id}-3, {id}-4 and 9995 more")
         );
-        assert!(due.tallies.iter().filter(|tally| tally.count > 0).count() == 1);
+        assert_eq!(due.tallies.iter().filter(|tally| tally.count > 0).count(), 1);
         assert!(
             pending.due(second * 9).is_none(),
             "what was told is not told again"

@@ -1,5 +1,6 @@
 //! Tests of partitions over an in-memory store that writes only when the test steps it.
 
+use std::assert_matches;
 use std::sync::{Arc, mpsc};
 use std::thread::{self, ThreadId};
 
@@ -71,8 +72,8 @@ async fn large_batch_is_fetched_only_with_memory_for_it() {
         .fetch_budget()
         .reserve(&Party::Brokers, usize::MAX)
         .await;
-    assert!(matches!(fetch(large).await, (Offset(0), true, _)));
-    assert!(matches!(fetch(small).await, (Offset(1), false, _)));
+    assert_matches!(fetch(large).await, (Offset(0), true, _));
+    assert_matches!(fetch(small).await, (Offset(1), false, _));
     // A coordinator that loads its state would take an empty read for missing records.
     let image = Arc::new(rig.image.clone());
     let log = ReplicaLog::new(
@@ -87,10 +88,7 @@ async fn large_batch_is_fetched_only_with_memory_for_it() {
         tokio::task::yield_now().await;
         drop(stalled);
     };
-    assert!(matches!(
-        tokio::join!(fetch(large), release).0,
-        (Offset(1), false, _)
-    ));
+    assert_matches!(tokio::join!(fetch(large), release).0, (Offset(1), false, _));
 }
 
 #[tokio::test]
@@ -323,7 +321,10 @@ async fn offsets_topic_follower_pauses_last() {
     let id = rig.topic("t", 2, 2);
     let groups = rig.topic("__consumer_offsets", 2, 2);
     let fetches = |id| next_fetch(&rig.partition(id)).is_some();
-    assert!([id, groups].map(|id| fetched(&rig.partition(id), Vec::new(), 0)) == [true, true]);
+    assert_eq!(
+        [id, groups].map(|id| fetched(&rig.partition(id), Vec::new(), 0)),
+        [true, true]
+    );
     rig.disk
         .refuse(&[DiskUse::Produce, DiskUse::Replication, DiskUse::Coordinator]);
     assert!(!fetches(id) && fetches(groups));
@@ -382,10 +383,7 @@ async fn follower_rejects_corrupt_batches_and_respects_full_disk() {
     let second = batch(1000).assign(Offset(1), position.leader_epoch).into_bytes();
     let mut damaged = second.to_vec();
     *damaged.last_mut().unwrap() ^= 1;
-    assert!(matches!(
-        append(damaged.into()),
-        Err(FetchResponseError::Batch(_))
-    ));
+    assert_matches!(append(damaged.into()), Err(FetchResponseError::Batch(_)));
     assert_eq!(
         next_fetch(&partition),
         Some(position),

@@ -4,6 +4,7 @@
 //! call. Calls that are ready together leave in one write.
 
 use std::collections::HashMap;
+use std::mem::DropGuard;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -68,7 +69,12 @@ impl Links {
         } else {
             return Err(unreachable(broker));
         }
-        let _cancel = Cancellation { link: &link, id };
+        let _cancel = DropGuard::new(&link, |link| {
+            if link.take(id).is_some() {
+                // If the stream is congested, the call ends by its own time limit.
+                let _ = link.calls.try_send(ShareCall { id, call: None });
+            }
+        });
         let call = Some(wire::call_to(call));
         let sent = link.calls.send(ShareCall { id, call }).await;
         sent.map_err(|_| unreachable(broker))?;
@@ -122,24 +128,6 @@ impl Link {
 
     fn take(&self, id: u64) -> Option<oneshot::Sender<Option<WireAnswer>>> {
         self.waiters.lock().as_mut()?.remove(&id)
-    }
-}
-
-/// Cancels its call when it is dropped before the answer.
-struct Cancellation<'a> {
-    link: &'a Link,
-    id: u64,
-}
-
-impl Drop for Cancellation<'_> {
-    fn drop(&mut self) {
-        if self.link.take(self.id).is_some() {
-            // If the stream is congested, the call ends by its own time limit.
-            let _ = self.link.calls.try_send(ShareCall {
-                id: self.id,
-                call: None,
-            });
-        }
     }
 }
 

@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::fs;
 use std::time::Instant;
 
@@ -88,7 +89,7 @@ async fn download_is_shared_and_outlives_its_readers() {
     .await
     .unwrap();
     assert!(found == [batch(9, VALUE_BYTES)] && found[0].is_unique());
-    assert!(matches!(requests(&bucket), (2, ..300_000)));
+    assert_matches!(requests(&bucket), (2, ..300_000));
 }
 
 #[tokio::test]
@@ -100,10 +101,10 @@ async fn unread_blocks_give_way_when_their_reservations_end() {
         }
         read(&bucket, at(archive, block * 4, 0)).await.unwrap();
     }
-    assert!(matches!(bucket.read(&at(archive, 0, 0)), Ok(Lookup::Hit(_))));
+    assert_matches!(bucket.read(&at(archive, 0, 0)), Ok(Lookup::Hit(_)));
     bucket.reader.expire(Instant::now() + RESERVED_FOR);
     read(&bucket, at(archive, 160, 1)).await.unwrap();
-    assert!(matches!(bucket.read(&at(archive, 0, 0)), Ok(Lookup::Miss(_))));
+    assert_matches!(bucket.read(&at(archive, 0, 0)), Ok(Lookup::Miss(_)));
 }
 
 #[tokio::test]

@@ -1,6 +1,7 @@
 //! Tests of commands that cannot reach a cluster: how they handle signals, and which notices they
 //! print while waiting.
 
+use std::assert_matches;
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Stdio};
 use std::time::{Duration, Instant};
@@ -100,7 +101,7 @@ fn signal_is_handled_while_stderr_is_full() {
     }
     let status = ends(&mut child);
     // Before the handlers are installed, the signal simply kills the process.
-    assert!(matches!(status.code(), Some(130) | None), "{status}");
+    assert_matches!(status.code(), Some(130) | None, "{status}");
 }
 
 #[test]

@@ -4,6 +4,7 @@
 //! The lock is held briefly and never across an await. A record is taken from its buffer only under
 //! the lock, so a pending `recv` call never returns a record of a partition that was just revoked.
 
+use std::mem::DropGuard;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -217,7 +218,13 @@ impl Shared {
         if let PollResult::Now(taken) = self.poll(ends, false) {
             return taken;
         }
-        let _waiting = WaitGuard(self);
+        let _waiting = DropGuard::new(&self.state, |state| {
+            let mut state = state.lock();
+            state.is_waiting = false;
+            if state.end.is_none() {
+                state.last_poll = Instant::now();
+            }
+        });
         loop {
             let ready = self.ready.notified();
             match self.poll(ends, true) {
@@ -408,19 +415,6 @@ enum PollResult {
     Now(Result<Option<ConsumedRecord>>),
     /// Nothing yet. Poll again after a wake-up, or at the given time.
     Later(Option<Instant>),
-}
-
-/// Marks the application as waiting for a record until this is dropped.
-struct WaitGuard<'a>(&'a Shared);
-
-impl Drop for WaitGuard<'_> {
-    fn drop(&mut self) {
-        let mut state = self.0.state.lock();
-        state.is_waiting = false;
-        if state.end.is_none() {
-            state.last_poll = Instant::now();
-        }
-    }
 }
 
 #[cfg(test)]

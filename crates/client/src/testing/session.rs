@@ -1,5 +1,7 @@
 //! The coordinator's side of a member's stream, driven by the test.
 
+use std::assert_matches;
+
 use tidelog_proto::v1;
 use tidelog_proto::v1::session_event::Event;
 use tidelog_proto::v1::session_request::Request;
@@ -58,7 +60,7 @@ impl FakeSession {
     /// Responds to the next heartbeat with this lease.
     pub(crate) async fn renew(&mut self, member_epoch: u32, lease_ms: Option<u32>) {
         let request = within(self.requests.recv()).await;
-        assert!(matches!(request, Some(Request::Heartbeat(_))), "{request:?}");
+        assert_matches!(request, Some(Request::Heartbeat(_)));
         self.send(Event::Heartbeat(v1::HeartbeatAnswer {
             member_epoch,
             lease_ms,

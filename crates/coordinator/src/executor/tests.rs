@@ -1,5 +1,7 @@
 //! Tests the executor with a machine that sums numbers. The tests play the role of the log.
 
+use std::assert_matches;
+
 use tidelog_types::ErrorCode;
 
 use super::*;
@@ -369,7 +371,7 @@ fn refused_copy_is_retried_later() {
         ..NOW
     };
     assert!(later.monotonic > NOW.monotonic);
-    assert!(matches!(executor.next(later), Some(Step::Append { .. })));
+    assert_matches!(executor.next(later), Some(Step::Append { .. }));
 }
 
 #[test]

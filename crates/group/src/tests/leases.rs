@@ -1,5 +1,7 @@
 //! A member keeps its partitions while it may be reading them, and no longer (G45).
 
+use std::assert_matches;
+
 use tidelog_types::lease::TERM;
 use tidelog_types::{ErrorCode, Refusal};
 
@@ -124,13 +126,13 @@ fn coordinator_that_cannot_replicate_resumes_no_member() {
     bench.run(BROKEN);
     bench.hold = true;
     assert_eq!(bench.join(2, resuming()), []);
-    assert!(matches!(
+    assert_matches!(
         bench.replicate()[0],
         Effect::Joined {
             lease: Some(TERM),
             ..
         }
-    ));
+    );
 }
 
 #[cfg(feature = "mutants")]

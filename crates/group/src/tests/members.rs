@@ -1,5 +1,7 @@
 //! Joining, reconciling, resuming, leaving.
 
+use std::assert_matches;
+
 use tidelog_types::ErrorCode;
 
 use super::*;
@@ -131,13 +133,13 @@ fn a_newer_stream_replaces_the_older() {
         },
     );
     assert_eq!(refusal(&effects), Some(ErrorCode::FencedMemberEpoch));
-    assert!(matches!(
+    assert_matches!(
         &effects[0],
         Effect::End {
             stream: StreamId(1),
             ..
         }
-    ));
+    );
     assert_eq!(bench.heartbeat(1, 1), [], "the older stream has no say any more");
     assert_eq!(bench.heartbeat(2, 1).len(), 1);
 }
@@ -399,9 +401,7 @@ fn a_changed_subscription_is_reconciled() {
     };
     assert_eq!(effects, [expected]);
     let effects = bench.revoked(1, 2, &[]);
-    assert!(
-        matches!(&effects[..], [Effect::Assign { partitions, .. }] if **partitions == set(&[p(2, 0), p(2, 1)]))
-    );
+    assert_matches!(&effects[..], [Effect::Assign { partitions, .. }] if **partitions == set(&[p(2, 0), p(2, 1)]));
 }
 
 #[test]

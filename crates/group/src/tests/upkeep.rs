@@ -1,5 +1,7 @@
 //! Session timeouts, topic changes and offset expiry.
 
+use std::assert_matches;
+
 use tidelog_types::ErrorCode;
 
 use super::*;
@@ -38,9 +40,7 @@ fn member_missing_revocation_deadline_is_removed() {
         bench.heartbeat(2, 2);
     }
     let effects = bench.pass(Duration::from_secs(3));
-    assert!(
-        matches!(&effects[0], Effect::End { stream: StreamId(1), error: Some(e) } if e.message.contains("max.poll"))
-    );
+    assert_matches!(&effects[0], Effect::End { stream: StreamId(1), error: Some(e) } if e.message.contains("max.poll"));
     assert_eq!(effects[1..], [assign(2, 2, 3, &[p(1, 0), p(1, 1)])]);
     let (stream, keep_instance) = (StreamId(2), false);
     bench.run(Command::Leave {

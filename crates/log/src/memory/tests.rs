@@ -2,6 +2,8 @@
 
 mod crashes;
 
+use std::assert_matches;
+
 use tidelog_types::{PartitionIndex, TopicId};
 use uuid::Uuid;
 
@@ -117,10 +119,8 @@ fn append_with_gap_poisons_store() {
     });
     store.step_write();
     let failures = recorder.reports().failures;
-    assert!(
-        matches!(&failures[..], [StoreError::Failed(why)] if why.as_str().contains("begins at offset 5")),
-        "{failures:?}"
-    );
+    assert_matches!(&failures[..], [StoreError::Failed(why)] if why.as_str().contains("begins at offset 5"),
+        "{failures:?}");
     store.fail("again");
     assert_eq!(recorder.reports().failures, failures);
     assert!(!store.step_sync());

@@ -3,6 +3,8 @@
 
 mod bucket;
 
+use std::assert_matches;
+
 use tidelog_cluster::command::{
     AddPartitions, AlterPartition, AlterQueue, AlterTopicConfigs, CreateQueue, CreateTopic, DeleteTopic,
     InitCluster, MarkBroker, PurgeTopics, RegisterBroker, RestoreTopic,
@@ -342,7 +344,7 @@ fn several_isr_changes_are_stored_as_single_ones_are() {
 #[test]
 fn damaged_values_and_later_versions_are_refused() {
     let corrupt = from_hex(include_str!("../../fixtures/value-corrupt.hex").trim());
-    assert!(matches!(decode(&corrupt), Err(DecodeError::Damaged(_))));
+    assert_matches!(decode(&corrupt), Err(DecodeError::Damaged(_)));
     let later = from_hex(include_str!("../../fixtures/value-version-127.hex").trim());
     assert_eq!(decode(&later).unwrap_err(), DecodeError::Version(127));
     assert_eq!(decode(&[]).unwrap_err(), DecodeError::Version(0));

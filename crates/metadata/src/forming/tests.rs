@@ -1,5 +1,7 @@
 //! Tests of the decisions that follow from the voters' hello responses.
 
+use std::assert_matches;
+
 use tidelog_types::DirectoryId;
 
 use super::*;
@@ -76,14 +78,14 @@ fn m30_lowest_id_forms_cluster_if_all_pristine() {
         nodes.into_keys().collect::<Vec<_>>(),
         [node(1, 1), node(2, 2), node(3, 3)]
     );
-    assert!(matches!(
+    assert_matches!(
         decide(&config(2), &[pristine(1), pristine(3)].into()),
         Step::Wait(_)
-    ));
-    assert!(matches!(
+    );
+    assert_matches!(
         decide(&config(1), &[pristine(2), (id(3), HelloResult::Nothing)].into()),
         Step::Wait(_)
-    ));
+    );
     // This node has voted but knows no members yet, so it is not pristine.
     let voted = (
         id(3),
@@ -92,16 +94,10 @@ fn m30_lowest_id_forms_cluster_if_all_pristine() {
             ..Default::default()
         }),
     );
-    assert!(matches!(
-        decide(&config(1), &[pristine(2), voted].into()),
-        Step::Wait(_)
-    ));
+    assert_matches!(decide(&config(1), &[pristine(2), voted].into()), Step::Wait(_));
     // A voter's address points to a different broker.
     let stranger = (id(3), pristine(2).1);
-    assert!(matches!(
-        decide(&config(1), &[pristine(2), stranger].into()),
-        Step::Wait(_)
-    ));
+    assert_matches!(decide(&config(1), &[pristine(2), stranger].into()), Step::Wait(_));
 }
 
 #[test]
@@ -111,7 +107,7 @@ fn m30_wiped_voter_rejoins_if_majority_is_up() {
     assert_eq!(decide(&config(1), &whole), Step::Join { leader: id(3) });
     // The wiped broker was the leader, and the others may still report it as such.
     let led = [formed(2, &members, 1), formed(3, &members, 1)].into();
-    assert!(matches!(decide(&config(1), &led), Step::Blocked(_)));
+    assert_matches!(decide(&config(1), &led), Step::Blocked(_));
     // During an unfinished membership change, one broker has two voting nodes. Two of three brokers
     // are still a majority.
     let joint = [node(1, 76), node(1, 77), node(2, 2), node(3, 3)];
@@ -169,14 +165,14 @@ fn m30_replaced_directory_is_refused() {
     );
     // A single voter's report is not enough, because its membership change may be uncommitted. A
     // membership older than this node's own proves nothing either.
-    assert!(matches!(
+    assert_matches!(
         decide_for_member(
             &config(1),
             5,
             &[knows(2, 9), (id(3), HelloResult::Nothing)].into()
         ),
         Step::Blocked(_)
-    ));
+    );
     assert_eq!(
         decide_for_member(&config(1), 9, &[knows(2, 9), knows(3, 9)].into()),
         Step::Proceed
@@ -186,10 +182,10 @@ fn m30_replaced_directory_is_refused() {
 #[test]
 fn member_waits_for_log_and_newcomer_joins() {
     let members = [node(1, 1), node(2, 2), node(3, 3)];
-    assert!(matches!(
+    assert_matches!(
         decide(&config(1), &[formed(2, &members, 2)].into()),
         Step::Wait(_)
-    ));
+    );
     let answers = [formed(2, &members, 2), formed(3, &members, 2)].into();
     assert_eq!(decide(&config(4), &answers), Step::Join { leader: id(2) });
     let with_old_learner = [members.as_slice(), &[node(4, 77)]].concat();
@@ -201,10 +197,10 @@ fn member_waits_for_log_and_newcomer_joins() {
         Step::Join { leader: id(2) },
         "a learner never voted: its emptied disk joins again"
     );
-    assert!(matches!(
+    assert_matches!(
         decide(&config(4), &[pristine(1), pristine(2)].into()),
         Step::Wait(_)
-    ));
+    );
 }
 
 #[test]
@@ -235,10 +231,10 @@ fn node_refuses_only_if_majority_is_foreign() {
         panic!("all others are of another cluster")
     };
     assert!(error.to_string().contains("cluster c"), "{error}");
-    assert!(matches!(
+    assert_matches!(
         decide_for_member(&config(1), 1, &[other(2), (id(3), HelloResult::Nothing)].into()),
         Step::Blocked(_)
-    ));
+    );
     assert_eq!(
         decide_for_member(&config(1), 1, &[other(2), formed(3, &members, 3)].into()),
         Step::Proceed
@@ -274,8 +270,5 @@ fn only_refusals_and_connection_errors_block_a_join() {
     assert_eq!(of(Status::permission_denied(why())), JoinError::Blocked(why()));
     let refused = std::io::Error::from(std::io::ErrorKind::ConnectionRefused);
     let unreachable = of(Status::from_error(Box::new(refused)));
-    assert!(
-        matches!(&unreachable, JoinError::Blocked(text) if text.contains("broker 1, is unreachable")),
-        "{unreachable:?}"
-    );
+    assert_matches!(&unreachable, JoinError::Blocked(text) if text.contains("broker 1, is unreachable"));
 }

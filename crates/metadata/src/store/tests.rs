@@ -4,6 +4,8 @@
 #[cfg(feature = "failpoints")]
 mod crash;
 
+use std::assert_matches;
+
 use openraft::storage::{RaftLogStorage, RaftLogStorageExt, RaftStateMachine};
 use openraft::testing::{StoreBuilder, Suite};
 use openraft::{EntryPayload, RaftLogReader, RaftSnapshotBuilder};
@@ -205,17 +207,17 @@ async fn m30_folder_that_lost_vote_is_refused() {
             .await
             .map(|_| ())
             .unwrap_err();
-        assert!(matches!(refused, DbError::Lost { .. }), "{refused}");
+        assert_matches!(refused, DbError::Lost { .. }, "{refused}");
     }
     // A leftover snapshot is enough to prove that the database was lost.
     std::fs::write(folder.path().join("snapshots/current.snapshot"), b"any").unwrap();
     let refused = open(folder.path()).await.map(|_| ()).unwrap_err();
-    assert!(matches!(refused, DbError::Lost { .. }), "{refused}");
+    assert_matches!(refused, DbError::Lost { .. }, "{refused}");
     std::fs::remove_file(folder.path().join("snapshots/current.snapshot")).unwrap();
     // A leftover sync mark is enough to prove that the database was lost.
     std::fs::remove_dir_all(folder.path().join("db")).unwrap();
     let refused = open(folder.path()).await.map(|_| ()).unwrap_err();
-    assert!(matches!(refused, DbError::Lost { .. }), "{refused}");
+    assert_matches!(refused, DbError::Lost { .. }, "{refused}");
 }
 
 #[tokio::test]
@@ -234,7 +236,7 @@ async fn foreign_database_is_refused() {
     ];
     for other in others {
         let refused = super::open(folder.path(), &other).await.map(|_| ()).unwrap_err();
-        assert!(matches!(refused, DbError::Foreign { .. }), "{refused}");
+        assert_matches!(refused, DbError::Foreign { .. }, "{refused}");
     }
     drop(open(folder.path()).await.unwrap());
 }
@@ -257,11 +259,11 @@ async fn lost_synced_writes_are_refused() {
     file.set_len(file.metadata().unwrap().len() - 3).unwrap();
     for _ in 0..2 {
         let refused = open(folder.path()).await.map(|_| ()).unwrap_err();
-        assert!(matches!(refused, DbError::LostWrites { .. }), "{refused}");
+        assert_matches!(refused, DbError::LostWrites { .. }, "{refused}");
     }
     std::fs::remove_file(folder.path().join("mark")).unwrap();
     let refused = open(folder.path()).await.map(|_| ()).unwrap_err();
-    assert!(matches!(refused, DbError::NoMark(_)), "{refused}");
+    assert_matches!(refused, DbError::NoMark(_), "{refused}");
 }
 
 #[tokio::test]
@@ -285,10 +287,8 @@ async fn log_with_gap_is_refused() {
         db.write(batch, true).await.unwrap();
         drop(db);
         let refused = open(folder.path()).await.map(|_| ()).unwrap_err();
-        assert!(
-            matches!(refused, DbError::Gap { from, to, .. } if (from, to) == gap),
-            "{refused}"
-        );
+        assert_matches!(refused, DbError::Gap { from, to, .. } if (from, to) == gap,
+            "{refused}");
         assert!(refused.is_lasting());
     }
 }
@@ -318,15 +318,13 @@ async fn m26_conflict_with_applied_entry_is_detected() {
         .check([of_term(2, 4)])
         .expect("it is not applied");
     let refused = stores.agreement.check([log_id(2), of_term(2, 3)]).unwrap_err();
-    assert!(
-        matches!(
-            refused,
-            DbError::Contradicted {
-                index: 3,
-                own: 1,
-                other: 2
-            }
-        ),
+    assert_matches!(
+        refused,
+        DbError::Contradicted {
+            index: 3,
+            own: 1,
+            other: 2
+        },
         "{refused}"
     );
 }

@@ -1,6 +1,7 @@
 //! Tests of voters that restart with a wiped data directory (M30), and of processes that share a
 //! broker id.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 
 use openraft::BasicNode;
@@ -51,10 +52,7 @@ impl Group {
                 if matches!(&last, Formation::Waiting(why) if why.contains(what)) {
                     return;
                 }
-                assert!(
-                    matches!(last, Formation::Waiting(_)),
-                    "it waits for {what:?}: {last:?}"
-                );
+                assert_matches!(last, Formation::Waiting(_), "it waits for {what:?}: {last:?}");
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
         };

@@ -1,5 +1,7 @@
 //! Tests of the bounds on clients' commands.
 
+use std::assert_matches;
+
 use tidelog_cluster::proposal;
 use tidelog_fair::Party;
 use tidelog_types::QueueId;
@@ -44,7 +46,7 @@ async fn commands_of_one_user_hold_up_neither_others_nor_brokers() {
         .try_acquire_many(in_raft.available_permits() as u32)
         .unwrap();
     let waited = node.propose_authorized(change(), &ada, None, SHORT).await;
-    assert!(matches!(waited, Err(ProposeError::NoLeader(_))));
+    assert_matches!(waited, Err(ProposeError::NoLeader(_)));
     group.register(1, 2).await;
     assert!(!quiet.has_changed().unwrap() && quiet.borrow().broker(id(2)).is_some());
 }

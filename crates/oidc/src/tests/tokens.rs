@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use futures::FutureExt as _;
 
 use super::*;
@@ -76,12 +78,12 @@ async fn header_cannot_choose_a_secret_or_bring_a_key() {
         with(1, json!({"alg": "HS256", "kid": "k1"})).await,
         Err(TokenError::Algorithm)
     );
-    assert!(matches!(
+    assert_matches!(
         with(1, json!({"alg": "none"})).await,
         Err(TokenError::Malformed(_))
-    ));
+    );
     let extended = json!({"alg": "EdDSA", "crit": ["x"], "x": 1});
-    assert!(matches!(with(1, extended).await, Err(TokenError::Malformed(_))));
+    assert_matches!(with(1, extended).await, Err(TokenError::Malformed(_)));
     let own_key = json!({"alg": "EdDSA", "jwk": jwk(2), "jku": "https://id.example/other"});
     assert_eq!(with(2, own_key).await, Err(TokenError::Signature));
     assert_eq!(with(1, json!({"alg": "EdDSA"})).await, Ok(()));

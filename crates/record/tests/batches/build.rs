@@ -1,5 +1,7 @@
 //! Tests building, patching and opening batches.
 
+use std::assert_matches;
+
 use tidelog_record::{
     Attributes, Batch, BatchBuilder, BuildError, Compression, CompressionError, EmptiedRange, HEADER_BYTES,
     HeaderRef, MAX_OPENED_BYTES, NewRecord, OpenError, RecordError,
@@ -157,7 +159,7 @@ fn emptied_range_is_limited_by_offset_delta() {
         (0, u64::MAX),
         (Offset::MAX.0, Offset::MAX.0),
     ] {
-        assert!(matches!(range(first, last), Err(BuildError::Range { .. })));
+        assert_matches!(range(first, last), Err(BuildError::Range { .. }));
     }
 }
 

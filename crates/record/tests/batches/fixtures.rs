@@ -1,6 +1,7 @@
 //! Reads fixture files written by kafka-python. Also checks that our builder still produces its own
 //! fixtures, which kafka-python has read (see `make_fixtures.py`).
 
+use std::assert_matches;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
@@ -241,7 +242,7 @@ fn builder_matches_kafka_python_byte_for_byte() {
 #[test]
 fn a_damaged_file_is_refused() {
     let error = Batch::from_producer(read("python", "corrupt-crc"), LIMIT).unwrap_err();
-    assert!(matches!(error, BatchError::Crc { .. }), "{error}");
+    assert_matches!(error, BatchError::Crc { .. }, "{error}");
 }
 
 #[test]
@@ -253,12 +254,9 @@ fn bad_record_with_valid_checksum_fails_on_read() {
         .into_iter()
         .next()
         .unwrap();
-    assert!(
-        matches!(first, Err(RecordError::PastEnd { index: 0, .. })),
-        "{first:?}"
-    );
-    assert!(matches!(
+    assert_matches!(first, Err(RecordError::PastEnd { index: 0, .. }));
+    assert_matches!(
         batch.checked(),
         Err(ProducedError::Record(RecordError::PastEnd { .. }))
-    ));
+    );
 }

@@ -1,5 +1,7 @@
 //! Markers, and the transactional bit.
 
+use std::assert_matches;
+
 use tidelog_record::{Batch, BatchBuilder, BatchError, Compression, NewRecord};
 use tidelog_types::{
     BatchKind, LeaderEpoch, Marker, Offset, ProducerIdentity, ProducerStamp, TransactionNumber,
@@ -46,7 +48,7 @@ fn marker_keeps_its_stored_form() {
 fn producers_cannot_send_markers() {
     let bytes = Batch::marker(marker(true), 5).unwrap().into_bytes();
     let refused = Batch::from_producer(bytes, 1000);
-    assert!(matches!(refused, Err(BatchError::NotForProducers { .. })));
+    assert_matches!(refused, Err(BatchError::NotForProducers { .. }));
 }
 
 #[test]

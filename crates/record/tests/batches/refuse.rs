@@ -1,6 +1,8 @@
 //! Tests each validation rule separately: one invalid field, the resulting error, and the code that
 //! a client sees.
 
+use std::assert_matches;
+
 use bytes::Bytes;
 use tidelog_record::{Batch, BatchBuilder, BatchError, Compression, HEADER_BYTES, NewRecord, split};
 use tidelog_types::{ErrorCode, LeaderEpoch, Offset, Refusal};
@@ -147,7 +149,7 @@ fn counts_must_agree_and_fit() {
         }
     );
     let absurd = refused(around(Compression::Zstd, &[0; 13], 1 << 30));
-    assert!(matches!(absurd, BatchError::CountTooLarge { .. }), "{absurd}");
+    assert_matches!(absurd, BatchError::CountTooLarge { .. }, "{absurd}");
 }
 
 #[test]
@@ -168,8 +170,8 @@ fn offsets_belong_to_the_broker_and_never_overflow() {
             value: -1
         }
     );
-    assert!(matches!(base(i64::MAX), BatchError::OffsetOverflow { .. }));
-    assert!(matches!(base(i64::MAX - 1), BatchError::OffsetOverflow { .. }));
+    assert_matches!(base(i64::MAX), BatchError::OffsetOverflow { .. });
+    assert_matches!(base(i64::MAX - 1), BatchError::OffsetOverflow { .. });
 }
 
 #[test]
@@ -181,7 +183,7 @@ fn attributes_a_producer_may_not_set_are_refused() {
     }
     for bit in 3..7 {
         let error = attributes(1 << bit);
-        assert!(matches!(error, BatchError::NotForProducers { .. }), "{error}");
+        assert_matches!(error, BatchError::NotForProducers { .. }, "{error}");
         assert_eq!(error.code(), ErrorCode::InvalidRecord);
     }
     for bit in 7..16 {
@@ -259,10 +261,7 @@ fn stored_batch_needs_leader_epoch_and_checksum() {
     assert_eq!(Batch::from_log(compacted).unwrap().info().last_offset, Offset(99));
     let mut damaged = stored.bytes().to_vec();
     damaged[HEADER_BYTES] ^= 1;
-    assert!(matches!(
-        Batch::from_log(damaged.into()),
-        Err(BatchError::Crc { .. })
-    ));
+    assert_matches!(Batch::from_log(damaged.into()), Err(BatchError::Crc { .. }));
 }
 
 #[test]

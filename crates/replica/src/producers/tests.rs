@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use tidelog_types::{LeaderEpoch, ProducerEpoch, Sequence};
 
 use super::*;
@@ -170,10 +172,10 @@ fn kafka_w19_r9_sequences_wrap() {
     table.replay(&batch(0, 2, stamp(7, 0, i32::MAX - 1)), Duration::ZERO);
     assert_eq!(table.check(stamp(7, 0, 0), 1, OURS), SequenceCheck::Next);
     table.replay(&batch(2, 1, stamp(7, 0, 0)), Duration::ZERO);
-    assert!(matches!(
+    assert_matches!(
         table.check(stamp(7, 0, i32::MAX - 1), 2, OURS),
         SequenceCheck::Duplicate(_)
-    ));
+    );
 }
 
 #[test]

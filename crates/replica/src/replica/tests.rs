@@ -9,6 +9,7 @@ mod isr;
 mod message_ids;
 mod transactions;
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 
 use tidelog_types::{
@@ -306,13 +307,13 @@ fn r9_duplicate_check_precedes_isr_check() {
     apply(&mut leader, &registration(1, 5, 2, &[1]));
 
     let committed = leader.append(&stamped(0), T0).unwrap();
-    assert!(matches!(
+    assert_matches!(
         committed,
         AppendOutcome::Duplicate {
             base_offset: Offset(0),
             ..
         }
-    ));
+    );
     // The batch is stored but not committed, so its retry gets an error that leaves the outcome
     // open.
     assert_eq!(

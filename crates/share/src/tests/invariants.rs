@@ -1,5 +1,6 @@
 //! One test for each way to break an invariant. Each must fail with its mutant.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use tidelog_cluster::queue::QueueSettings;
@@ -310,7 +311,7 @@ fn q11_waiting_worker_gets_a_record_whose_lock_ends() {
     let waiting = rig.send(Request::Acquire(acquire));
     assert_eq!(rig.reply(waiting), None);
     rig.pass(LOCK);
-    assert!(matches!(rig.reply(waiting), Some(Ok(Reply::Handout(got))) if got.ranges[0].delivery == 2));
+    assert_matches!(rig.reply(waiting), Some(Ok(Reply::Handout(got))) if got.ranges[0].delivery == 2);
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Dead letters that are refused (W22), or whose queue's configs change (W23).
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -101,10 +102,10 @@ fn letter_outlasts_its_exchange_and_a_failover() {
     assert!(rig.ack(&held, 1, REJECT));
     rig.fail_over(0);
     assert_eq!(rig.counts(), [0, 0, 0, 1]);
-    assert!(matches!(
+    assert_matches!(
         rig.report().partitions[0].hindrance,
         Some(Hindrance::DeadLettersStuck(_))
-    ));
+    );
     configure(&mut rig, &[EXCHANGE]);
     assert_eq!((copy_all(&mut rig, |_| true), rig.counts()), (vec![0], [0; 4]));
 }

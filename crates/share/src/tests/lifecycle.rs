@@ -1,5 +1,6 @@
 //! Times, limits, and what operators do to a queue.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use tidelog_cluster::change::Change;
@@ -274,7 +275,7 @@ fn reversed_or_huge_range_fails_alone() {
         all[0].span = span;
     }
     let reply = rig.call(Request::Acknowledge(all));
-    assert!(matches!(reply, Reply::Acknowledged(failed) if failed.len() == 2));
+    assert_matches!(reply, Reply::Acknowledged(failed) if failed.len() == 2);
     assert_eq!(rig.counts(), [0; 4]);
 }
 
@@ -315,7 +316,7 @@ fn second_copy_of_a_dead_letter_opens_no_accepted_record() {
     assert!(rig.ack(&got, 0, Outcome::Accept));
     rig.fail_over(0);
     let reply = rig.call(reopen);
-    assert!(matches!(&reply, Reply::Acknowledged(all) if all[0].1.code == ErrorCode::InvalidRecordState));
+    assert_matches!(&reply, Reply::Acknowledged(all) if all[0].1.code == ErrorCode::InvalidRecordState);
     assert_eq!(rig.phase(0), Phase::Done(Some(Disposition::Accepted)));
 }
 

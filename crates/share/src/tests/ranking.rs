@@ -1,5 +1,6 @@
 //! Filters, order per key, priorities and fair shares.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use proptest::prelude::*;
@@ -195,10 +196,7 @@ fn scan_goes_past_a_hot_key_and_its_backlog_is_no_hindrance() {
     );
     assert_eq!(rig.report().partitions[0].hindrance, None);
     assert_eq!(offsets(&rig.receive(3, 9)), [101]);
-    assert!(matches!(
-        rig.report().partitions[0].hindrance,
-        Some(Hindrance::ListFull(_))
-    ));
+    assert_matches!(rig.report().partitions[0].hindrance, Some(Hindrance::ListFull(_)));
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Rates, and the time that records wait.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use tidelog_cluster::queue::QueueSettings;
@@ -109,5 +110,5 @@ fn time_of_death_survives_a_failover() {
     assert!(rig.ack(&got, 0, REJECT));
     rig.fail_over(7000);
     let dead = rig.call(Request::ListDead { from: None, limit: 1 });
-    assert!(matches!(dead, Reply::Records(all) if all[0].time_ms == died_ms));
+    assert_matches!(dead, Reply::Records(all) if all[0].time_ms == died_ms);
 }

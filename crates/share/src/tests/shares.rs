@@ -1,5 +1,6 @@
 //! The queues' shares of a coordinator.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -189,7 +190,7 @@ fn failing_workers_split_no_run_beyond_the_share_and_that_shows() {
         }
         assert!((100..400).contains(&entries(&rig)), "{}", entries(&rig));
         let hindrance = rig.report().partitions.remove(0).hindrance;
-        assert!(matches!(hindrance, Some(Hindrance::Crowded(..))), "{hindrance:?}");
+        assert_matches!(hindrance, Some(Hindrance::Crowded(..)));
         rig.pass(Duration::from_secs(1000));
         assert_eq!(rig.receive(1, 1000).records().len(), 1000);
     }

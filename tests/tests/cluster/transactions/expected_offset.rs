@@ -1,5 +1,7 @@
 //! Appends at an expected offset (R25).
 
+use std::assert_matches;
+
 use anyhow::{Context, Result, bail, ensure};
 use futures::future::{join_all, try_join_all};
 use serde_json::json;
@@ -98,8 +100,8 @@ async fn winner_that_retries_at_the_next_leader_succeeds() -> Result<()> {
     let producer = client.producer().build().await?;
     producer.send_at(record("events", "next"), 1).await?;
     cluster.broker(first).kill()?;
-    assert!(matches!(append_at_zero(winner).await?, (_, true, None)));
-    assert!(matches!(append_at_zero(loser).await?, (_, false, Some(2))));
+    assert_matches!(append_at_zero(winner).await?, (_, true, None));
+    assert_matches!(append_at_zero(loser).await?, (_, false, Some(2)));
     assert_eq!(
         read(&client, "events").await?,
         [winner.to_string().as_str(), "next"]

@@ -60,6 +60,8 @@ impl From {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -73,7 +75,7 @@ mod tests {
             parse("@2013-01-01T10:00Z"),
             Ok(From::Timestamp(1_357_034_400_000))
         );
-        assert!(matches!(parse("-1h"), Ok(From::Timestamp(_))));
+        assert_matches!(parse("-1h"), Ok(From::Timestamp(_)));
         for bad in ["", "-1", "yesterday", "-n"] {
             let refusal = parse(bad).unwrap_err();
             assert!(refusal.contains("not an offset or a time"), "{bad}: {refusal}");

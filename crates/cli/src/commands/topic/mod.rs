@@ -86,12 +86,14 @@ fn key(text: &str) -> TopicKey {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
     fn topic_argument_is_id_or_name() {
         let id = "67e55044-10b1-426f-9247-bb680e5fe0c8";
-        assert!(matches!(key(id), TopicKey::Id(known) if known.to_string() == id));
+        assert_matches!(key(id), TopicKey::Id(known) if known.to_string() == id);
         assert_eq!(key("orders"), TopicKey::Name("orders".to_owned()));
         assert_eq!(moment(1_766_170_800_999), "2025-12-19T19:00:00Z");
     }

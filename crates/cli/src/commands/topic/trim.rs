@@ -271,6 +271,8 @@ fn columns(shown: &TrimOutput<'_>, dry_run: bool) -> Columns {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use tidelog_client::PartitionIndex;
 
     use super::*;
@@ -281,7 +283,7 @@ mod tests {
         assert_eq!(parse("42"), Ok(To::Offset(42)));
         assert_eq!(parse("end"), Ok(To::End));
         assert_eq!(parse("@1700000000000"), Ok(To::Timestamp(1_700_000_000_000)));
-        assert!(matches!(parse("-7d"), Ok(To::Timestamp(_))));
+        assert_matches!(parse("-7d"), Ok(To::Timestamp(_)));
         assert!(parse("all").unwrap_err().contains("not an offset or a time"));
     }
 

@@ -1,5 +1,6 @@
 //! Replacements in a cluster of five. The first partition begins on brokers 1, 2 and 3.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -76,7 +77,7 @@ impl Leader {
         }
         while let Some(command) = self.rule.next_command(&self.log.image) {
             let output = self.log.apply(command).unwrap();
-            assert!(matches!(output, CommandOutput::PartitionsMoved { refused } if refused.is_empty()));
+            assert_matches!(output, CommandOutput::PartitionsMoved { refused } if refused.is_empty());
         }
         self.rule.reports().iter().map(|report| report.stage).collect()
     }

@@ -1,5 +1,6 @@
 //! The stored forms of archives and restore points.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use tidelog_cluster::Change;
@@ -157,9 +158,7 @@ fn commands_and_records_keep_their_stored_form() {
     ] {
         let message = record::to_message(&change);
         lines.push(hex::encode(encode(Value::Record(message.clone()))));
-        assert!(
-            matches!(record::from_message(message), Ok(record::StoredRecord::Change(read)) if read == change)
-        );
+        assert_matches!(record::from_message(message), Ok(record::StoredRecord::Change(read)) if read == change);
     }
     assert_eq!(lines, FIXTURE.lines().collect::<Vec<_>>());
 }
@@ -198,5 +197,5 @@ fn later_fields_and_commands_round_trip() {
     (complete.oldest_ms, complete.neighbour) = (Some(18), Some(point(1).cluster));
     let change = Change::Bucket(Arc::new(state));
     let read = record::from_message(record::to_message(&change));
-    assert!(matches!(read, Ok(record::StoredRecord::Change(read)) if read == change));
+    assert_matches!(read, Ok(record::StoredRecord::Change(read)) if read == change);
 }

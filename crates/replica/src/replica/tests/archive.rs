@@ -1,5 +1,7 @@
 //! Tests of a tiered replica (R31, R32, R34 to R36), and of a restore point's hold.
 
+use std::assert_matches;
+
 use tidelog_types::ClusterId;
 use tidelog_types::archive::{Archive, Extent, SegmentName, SegmentRef};
 
@@ -206,7 +208,7 @@ fn r34_response_from_before_the_reset_is_refused() {
         response: prefix(&batches, 5, 0),
         now: T0,
     };
-    assert!(matches!(replica.fetched(late), Err(InvalidFetch::Stale { .. })));
+    assert_matches!(replica.fetched(late), Err(InvalidFetch::Stale { .. }));
 }
 
 #[test]

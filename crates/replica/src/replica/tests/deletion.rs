@@ -1,5 +1,7 @@
 //! P34: tests that records deleted by a client never reappear.
 
+use std::assert_matches;
+
 use super::isr::proposal;
 use super::*;
 
@@ -125,11 +127,9 @@ fn r5_truncation_waits_for_durable_trim() {
     assert_eq!(replica.durable(Offset(6), T0), []);
     let effects = replica.durable_start(Offset(2), T0);
     assert_eq!(effects[0], Effect::DurableStart(Offset(2)));
-    assert!(
-        matches!(
-            effects[1],
-            Effect::RebuildProducers { .. } | Effect::Truncate { .. }
-        ),
+    assert_matches!(
+        effects[1],
+        Effect::RebuildProducers { .. } | Effect::Truncate { .. },
         "{effects:?}"
     );
 }

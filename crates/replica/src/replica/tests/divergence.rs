@@ -1,5 +1,7 @@
 //! R5: a follower finds the prefix that its log shares with the leader's, and truncates the rest.
 
+use std::assert_matches;
+
 use super::*;
 
 fn diverging(epoch: u32, end: u64) -> FetchResult<&'static [BatchInfo]> {
@@ -43,7 +45,7 @@ fn r5_leader_reports_divergence_point() {
     };
     assert_eq!(response(5, 2), parts(2, 4), "its epoch 2 went on for longer");
     assert_eq!(response(5, 4), parts(3, 6), "epoch 4 is unknown here");
-    assert!(matches!(response(4, 2), FetchResult::Batches { .. }));
+    assert_matches!(response(4, 2), FetchResult::Batches { .. });
     assert_eq!(
         leader.log().high_watermark(),
         Offset(0),
@@ -231,14 +233,15 @@ fn r5_r16_follower_sharing_nothing_resets() {
         assert_eq!(response, anew, "up to 6 it may have what was never committed");
     }
     let (response, _) = leader.follower_fetch(&fetch(2, 7, Some(3), 0), T0).unwrap();
-    assert!(matches!(response, FetchResult::Batches { .. }));
+    assert_matches!(response, FetchResult::Batches { .. });
     let registered_anew = FollowerFetch {
         is_prefix: true,
         ..fetch(3, 6, Some(2), 0)
     };
     let (response, _) = leader.follower_fetch(&registered_anew, T0).unwrap();
-    assert!(
-        matches!(response, FetchResult::Batches { .. }),
+    assert_matches!(
+        response,
+        FetchResult::Batches { .. },
         "this leader has seen what it has"
     );
 
@@ -270,7 +273,7 @@ fn r5_r16_follower_sharing_nothing_resets() {
         response,
         now: T0,
     });
-    assert!(matches!(late, Err(InvalidFetch::Stale { .. })), "{late:?}");
+    assert_matches!(late, Err(InvalidFetch::Stale { .. }));
 }
 
 #[test]

@@ -11,6 +11,7 @@
 //!   `docs/reference/guarantees.md` states this residual risk. The test produces these cases by
 //!   restoring an older sync mark, and prints their losses.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
@@ -460,10 +461,8 @@ fn missing_batch_below_checkpoint_is_not_skipped() {
         let error = store
             .read(local, Offset(offset), Offset::MAX, usize::MAX)
             .unwrap_err();
-        assert!(
-            matches!(error, StoreError::Corrupt { offset: at, .. } if at == Offset(offset)),
-            "{error}"
-        );
+        assert_matches!(error, StoreError::Corrupt { offset: at, .. } if at == Offset(offset),
+            "{error}");
     }
     assert_eq!(read_bases(&store, local, 30), [30, 40, 50]);
 }

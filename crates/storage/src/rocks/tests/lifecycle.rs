@@ -1,5 +1,7 @@
 //! Tests of opening, closing and failing the store.
 
+use std::assert_matches;
+
 use super::*;
 
 #[test]
@@ -33,8 +35,8 @@ fn failed_write_poisons_store_permanently() {
         store.shared.engine.faults.fail_writes(false);
 
         store.append(append(local, vec![BatchSpec::at(Offset(10)).build()]));
-        assert!(matches!(store.create(partition(1)), Err(StoreError::Failed(_))));
-        assert!(matches!(store.load(local), Err(StoreError::Failed(_))));
+        assert_matches!(store.create(partition(1)), Err(StoreError::Failed(_)));
+        assert_matches!(store.load(local), Err(StoreError::Failed(_)));
         assert!(store.read_cached(local, Offset(0), Offset::MAX, 1).is_none());
         assert!(store.close().is_err());
         let events = recorder.reports();

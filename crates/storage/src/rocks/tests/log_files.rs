@@ -1,5 +1,6 @@
 //! Tests of format 2: single writes, damage handling and space reclamation.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::os::unix::fs::FileExt as _;
 use std::path::PathBuf;
@@ -192,10 +193,7 @@ fn missing_files_are_refused_by_name() {
     let copy = copy_of(dir.path());
     std::fs::remove_dir_all(copy.path().join("db")).unwrap();
     std::fs::remove_file(copy.path().join("mark")).unwrap();
-    assert!(matches!(
-        refusal(copy.path(), options()),
-        OpenError::Incomplete { .. }
-    ));
+    assert_matches!(refusal(copy.path(), options()), OpenError::Incomplete { .. });
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Tests of directories that are refused and left untouched.
 
+use std::assert_matches;
+
 use super::*;
 
 #[test]
@@ -7,17 +9,14 @@ fn directory_has_one_process_broker_and_cluster() {
     let dir = tempfile::tempdir().unwrap();
     let (store, _) = open(dir.path());
     let error = refusal(dir.path(), options());
-    assert!(matches!(error, OpenError::Locked { .. }), "{error}");
+    assert_matches!(error, OpenError::Locked { .. }, "{error}");
     assert!(!error.to_string().contains('\n'));
 
     let ours = ClusterId(Uuid::from_u128(10));
     let theirs = ClusterId(Uuid::from_u128(11));
     store.adopt_cluster(ours).unwrap();
     store.adopt_cluster(ours).unwrap();
-    assert!(matches!(
-        store.adopt_cluster(theirs),
-        Err(OpenError::ForeignCluster { .. })
-    ));
+    assert_matches!(store.adopt_cluster(theirs), Err(OpenError::ForeignCluster { .. }));
     assert_eq!(store.directory().cluster, Some(ours));
     drop(store);
 
@@ -37,10 +36,8 @@ fn directory_has_one_process_broker_and_cluster() {
             ..options()
         },
     );
-    assert!(
-        matches!(error, OpenError::ForeignCluster { found, .. } if found == ours),
-        "{error}"
-    );
+    assert_matches!(error, OpenError::ForeignCluster { found, .. } if found == ours,
+        "{error}");
 
     let again = RocksOptions {
         fresh_directory: DirectoryId(Uuid::from_u128(8)),
@@ -75,14 +72,12 @@ fn lost_writes_and_files_are_refused_without_changes() {
     drop(mark);
     for _ in 0..2 {
         let error = refusal(dir.path(), options());
-        assert!(
-            matches!(error, OpenError::LostWrites { marked, .. } if marked == found + 1),
-            "{error}"
-        );
+        assert_matches!(error, OpenError::LostWrites { marked, .. } if marked == found + 1,
+            "{error}");
     }
     std::fs::remove_file(&mark_path).unwrap();
     let error = refusal(dir.path(), options());
-    assert!(matches!(error, OpenError::Incomplete { .. }), "{error}");
+    assert_matches!(error, OpenError::Incomplete { .. }, "{error}");
 }
 
 #[test]
@@ -107,7 +102,7 @@ fn truncated_wal_is_detected_by_mark() {
     file.set_len(file.metadata().unwrap().len() - 5 * KIB as u64)
         .unwrap();
     let error = refusal(dir.path(), options());
-    assert!(matches!(error, OpenError::LostWrites { .. }), "{error}");
+    assert_matches!(error, OpenError::LostWrites { .. }, "{error}");
 }
 
 #[test]
@@ -193,7 +188,7 @@ fn refused_directory_is_unchanged() {
         "there is a WAL that an opening would replay"
     );
     let error = refusal(dir.path(), options());
-    assert!(matches!(error, OpenError::Damaged { .. }), "{error}");
+    assert_matches!(error, OpenError::Damaged { .. }, "{error}");
     assert!(
         error.to_string().contains("replace the data directory"),
         "{error}"
@@ -212,7 +207,7 @@ fn refused_directory_is_unchanged() {
     drop(mark);
     let before = contents(dir.path());
     let error = refusal(dir.path(), options());
-    assert!(matches!(error, OpenError::LostWrites { .. }), "{error}");
+    assert_matches!(error, OpenError::LostWrites { .. }, "{error}");
     assert!(contents(dir.path()) == before, "lost writes");
 }
 

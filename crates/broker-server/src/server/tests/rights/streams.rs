@@ -1,5 +1,7 @@
 //! Rights that change while a stream is open, a fetch waits, or a member is in its group.
 
+use std::assert_matches;
+
 use tidelog_cluster::security::Operation::{Read, Write};
 use tidelog_cluster::security::{Resource, Rule};
 use tidelog_proto::v1;
@@ -107,7 +109,7 @@ async fn end_after(rig: &Rig, rules: &[Rule], request: MemberRequest) -> v1::Err
     rig.set_rules(member_rules()).await;
     let (sender, stream) = requests(join(GROUP, to_topic(TOPIC)));
     let mut events = rig.user.groups().session(stream).await.unwrap().into_inner();
-    assert!(matches!(next(&mut events).await.event, Some(Event::Joined(_))));
+    assert_matches!(next(&mut events).await.event, Some(Event::Joined(_)));
     rig.set_rules(rules.to_vec()).await;
     sender
         .send(v1::SessionRequest {

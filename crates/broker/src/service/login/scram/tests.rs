@@ -1,5 +1,7 @@
 //! Tests of SCRAM.
 
+use std::assert_matches;
+
 use super::testing::prove;
 use super::*;
 use crate::service::login::credentials::derive_verifier;
@@ -122,6 +124,6 @@ fn first_message_must_follow_the_grammar() {
         "n,,r=x,n=ada",
         &long,
     ] {
-        assert!(matches!(parse(bad), Err(ScramError::Malformed(_))), "{bad}");
+        assert_matches!(parse(bad), Err(ScramError::Malformed(_)), "{bad}");
     }
 }

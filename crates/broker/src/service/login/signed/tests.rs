@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::time::Duration;
 
 use futures::FutureExt as _;
@@ -142,10 +143,7 @@ fn each_mode_admits_or_refuses_bad_signatures() {
 fn old_signature_and_expired_key_fail_before_the_body() {
     let rig = Rig::new(SecurityMode::Secure);
     let old = rig.begin(&signed_at(machine_ms() - HOUR_MS), true).err();
-    assert!(
-        matches!(old, Some(LoginError::Signature(SignatureError::Expired { .. }))),
-        "{old:?}"
-    );
+    assert_matches!(old, Some(LoginError::Signature(SignatureError::Expired { .. })));
     rig.set_key(machine_ms() - HOUR_MS);
     let expired = rig.begin(&signed_at(machine_ms()), true).err();
     assert_eq!(expired, Some(LoginError::AccessKey));

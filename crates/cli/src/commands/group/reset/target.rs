@@ -55,6 +55,8 @@ impl TargetFlags {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use clap::Parser;
 
     use super::*;
@@ -71,10 +73,10 @@ mod tests {
             |words: [&str; 2]| Line::try_parse_from(["x", words[0], words[1]]).map(|line| line.to.target());
         let date = target(["--to-datetime", "@2013-01-01T10:00Z"]).unwrap().unwrap();
         assert_eq!(date, Target::Time(1_357_034_400_000));
-        assert!(matches!(
+        assert_matches!(
             target(["--to-datetime", "-1h"]).unwrap().unwrap(),
             Target::Time(_)
-        ));
+        );
         let refusal = target(["--to-datetime", "-5"]).unwrap_err().to_string();
         assert!(refusal.contains("use -5s"), "{refusal}");
         assert_eq!(target(["--shift-by", "-5"]).unwrap().unwrap(), Target::Shift(-5));
