@@ -160,7 +160,7 @@ pub use admin_types::{
     ConfigChange, ConfigSource, CreatedTopic, DeletedListing, DeletedTopic, GroupCoordinator,
     GroupDescription, GroupListing, GroupListings, GroupMember, NewPartitions, NewTopic,
     PartitionDescription, TopicConfig, TopicDescription, TopicKey, TopicListing, TopicListings,
-    UnavailablePartition,
+    UnavailablePartition, WholeGroup,
 };
 pub use client::{Client, ClientBuilder};
 pub use consumer::{

@@ -144,7 +144,7 @@ pub enum Waiting {
 }
 
 /// A group's lag and progress in one topic.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicReport {
     /// The sum over the partitions whose lag is known.
     pub lag: GroupLag,
@@ -373,7 +373,8 @@ impl Tracker {
                 member: one.owner.as_ref().map(|owner| owner.member.to_string()),
             }),
             moved_ms: topic.partitions.iter().filter_map(|one| one.moved_ms).max(),
-            records_per_second: (time_ms >= MINUTE_MS / 12).then(|| advance as f64 * 1000.0 / time_ms as f64),
+            records_per_minute: (time_ms >= MINUTE_MS / 12)
+                .then(|| (advance as f64 * MINUTE_MS as f64 / time_ms as f64).round() as u64),
             skipped: topic.used.skipped,
             lost_ms: topic.used.lost_ms,
             is_stuck: age_ms > STUCK_MS && gets_no_younger && topic.is_running(now_ms),

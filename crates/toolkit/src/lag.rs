@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::StreamExt;
 use serde::Serialize;
 use tidelog_client::{
-    Admin, GroupDescription, GroupLoad, OffsetAt, PartitionOffset, Skipped, TopicLag, TopicPartition,
+    Admin, GroupLoad, OffsetAt, PartitionOffset, Skipped, TopicLag, TopicPartition, WholeGroup,
 };
 use tidelog_types::GroupLag;
 
@@ -70,9 +70,8 @@ pub struct Progress {
 
 /// Returns the progress in each of [`partitions_of`] the group. `readable` must be newer than the
 /// group's description.
-pub fn progress(group: &GroupDescription, readable: &BTreeMap<TopicPartition, Range<u64>>) -> Vec<Progress> {
-    let commits = group
-        .offsets
+pub fn progress(group: &WholeGroup, readable: &BTreeMap<TopicPartition, Range<u64>>) -> Vec<Progress> {
+    let commits = (group.description.offsets)
         .iter()
         .map(|commit| (&commit.partition, commit.offset));
     let commits: BTreeMap<_, _> = commits.collect();
@@ -92,9 +91,13 @@ pub fn progress(group: &GroupDescription, readable: &BTreeMap<TopicPartition, Ra
 }
 
 /// Returns the sorted list of the partitions that a group reads.
-pub fn partitions_of(group: &GroupDescription) -> Vec<TopicPartition> {
-    let committed = group.offsets.iter().map(|offset| &offset.partition);
-    let owned = group.members.iter().flat_map(|member| &member.assigned);
+pub fn partitions_of(group: &WholeGroup) -> Vec<TopicPartition> {
+    let committed = group.description.offsets.iter().map(|offset| &offset.partition);
+    let owned = group
+        .description
+        .members
+        .iter()
+        .flat_map(|member| &member.assigned);
     let mut all: Vec<TopicPartition> = committed
         .chain(owned)
         .chain(&group.uncommitted)
@@ -163,8 +166,8 @@ impl From<&TopicLag> for TopicFigures {
             oldest_member: oldest.and_then(|oldest| oldest.member.clone()),
             last_progress: progress.moved_ms,
             records_per_second: progress
-                .records_per_second
-                .map(|rate| (rate * 10.0).round() / 10.0),
+                .records_per_minute
+                .map(|rate| (rate as f64 / 0.6).round() / 100.0),
             stuck: progress.is_stuck,
             lost: topic.lost,
             skipped: progress.skipped.by_name(),

@@ -10,7 +10,7 @@ use std::fmt;
 use futures::future::try_join_all;
 use futures::{StreamExt, TryStreamExt};
 use serde::Serialize;
-use tidelog_client::{Admin, ErrorCode, GroupDescription, PartitionIndex, TopicName};
+use tidelog_client::{Admin, ErrorCode, PartitionIndex, TopicName, WholeGroup};
 use tidelog_types::{GroupLag, Printable, plural};
 
 /// Maximum number of groups that are described concurrently.
@@ -70,7 +70,7 @@ type Commits = BTreeMap<PartitionIndex, u64>;
 
 async fn lagging(admin: &Admin, topic: &TopicName) -> Result<Vec<LaggingGroup>, String> {
     let reads = futures::stream::iter(possible_readers(admin, topic).await?).map(|group| async move {
-        match admin.describe_group(&group).await {
+        match admin.describe_whole_group(&group).await {
             Ok(described) => Ok(commits_in(&described, topic).map(|commits| (group, commits))),
             Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => Ok(None),
             Err(error) => Err(format!(
@@ -140,8 +140,9 @@ async fn possible_readers(admin: &Admin, topic: &TopicName) -> Result<BTreeSet<S
 }
 
 /// Returns `None` if the group does not read the topic.
-fn commits_in(group: &GroupDescription, topic: &TopicName) -> Option<Commits> {
+fn commits_in(group: &WholeGroup, topic: &TopicName) -> Option<Commits> {
     let commits = group
+        .description
         .offsets
         .iter()
         .filter(|commit| commit.partition.topic == *topic);

@@ -42,7 +42,7 @@ impl AddAssign for GroupLag {
 }
 
 /// The progress of a group in one topic. Times are in milliseconds since 1970.
-#[derive(Debug, Clone, Default, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TopicProgress {
     /// Partitions whose lag is unknown, because their leader did not respond.
     pub unknown_partitions: u32,
@@ -52,7 +52,7 @@ pub struct TopicProgress {
     /// The last time at which a commit changed an offset.
     pub moved_ms: Option<i64>,
     /// The rate of committed records over the last minute. `None` until it has been measured.
-    pub records_per_second: Option<f64>,
+    pub records_per_minute: Option<u64>,
     /// The records that the group has missed.
     pub skipped: Skipped,
     /// The last time at which the group missed records that no user had given up.

@@ -59,7 +59,7 @@ impl Site {
 
     fn log_start(&self, topic: &str) -> Result<Value> {
         let described = self.program.json(&["topic", "describe", topic, "-o", "json"])?;
-        Ok(described["partitions"][0]["log_start"].clone())
+        Ok(described["partitions"][0]["start"].clone())
     }
 
     async fn until_empty(&self, topic: &str) -> Result<()> {

@@ -9,6 +9,7 @@ use tokio::time::Instant;
 use super::{ATTEMPT_TIMEOUT, Admin, METADATA_LAG, Retry};
 use crate::admin_types::{
     ClusterDescription, CommittedOffset, GroupCoordinator, GroupDescription, GroupListing, GroupListings,
+    WholeGroup,
 };
 use crate::connection::Channel;
 use crate::consumer::OffsetAndMetadata;
@@ -67,6 +68,11 @@ impl Admin {
 
     /// Returns a group's members and offsets.
     pub async fn describe_group(&self, group: &str) -> Result<GroupDescription> {
+        Ok(self.describe_whole_group(group).await?.description)
+    }
+
+    /// Like [`Admin::describe_group`], with the partitions in which the group has no offset.
+    pub async fn describe_whole_group(&self, group: &str) -> Result<WholeGroup> {
         let call = |channel, left| wire::describe(channel, group, left);
         self.at_coordinator(group, call).await
     }

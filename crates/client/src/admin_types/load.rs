@@ -58,7 +58,7 @@ pub struct GroupLoad {
 }
 
 /// A group's lag in one topic.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TopicLag {
     /// The name of the topic.

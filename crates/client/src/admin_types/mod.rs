@@ -513,8 +513,25 @@ pub struct GroupDescription {
     pub members: Vec<GroupMember>,
     /// Every offset that the group committed, and where its members began in other partitions.
     pub offsets: Vec<CommittedOffset>,
-    /// The other partitions of the group's topics. All their records count as lag.
+}
+
+/// A group with all partitions of its topics.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct WholeGroup {
+    /// Its members and offsets.
+    pub description: GroupDescription,
+    /// The partitions in which it has no offset. All their records count as lag.
     pub uncommitted: Vec<TopicPartition>,
+}
+
+impl From<GroupDescription> for WholeGroup {
+    fn from(description: GroupDescription) -> Self {
+        Self {
+            description,
+            uncommitted: Vec::new(),
+        }
+    }
 }
 
 /// A member of a group.

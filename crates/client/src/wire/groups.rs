@@ -11,7 +11,7 @@ use super::{
     RefusalWithHint, accepted, groups_client, hint, id_bytes, malformed, next_page, request, status_error,
     topic_partition,
 };
-use crate::admin_types::{CommittedOffset, GroupDescription, GroupListing, GroupMember};
+use crate::admin_types::{CommittedOffset, GroupDescription, GroupListing, GroupMember, WholeGroup};
 use crate::connection::Channel;
 use crate::error::{Error, Result};
 use crate::metadata::LeaderHint;
@@ -196,7 +196,7 @@ pub(crate) async fn describe(
     channel: Channel,
     group: &str,
     timeout: Duration,
-) -> Result<GroupDescription, RefusalWithHint> {
+) -> Result<WholeGroup, RefusalWithHint> {
     let mut message = v1::DescribeGroupRequest {
         group_id: group.to_owned(),
         page: None,
@@ -226,7 +226,7 @@ pub(crate) async fn describe(
     }
 }
 
-fn described(response: v1::DescribeGroupResponse) -> Result<GroupDescription> {
+fn described(response: v1::DescribeGroupResponse) -> Result<WholeGroup> {
     let member = |proto: v1::GroupMember| {
         Ok(GroupMember {
             member_id: proto.member_id,
@@ -240,18 +240,21 @@ fn described(response: v1::DescribeGroupResponse) -> Result<GroupDescription> {
             topic_regex: proto.topic_regex,
         })
     };
-    Ok(GroupDescription {
+    let description = GroupDescription {
         group_id: response.group_id,
         state: response.state,
         assignor: response.assignor,
         group_epoch: response.group_epoch,
-        uncommitted: partitions(&response.uncommitted)?,
         members: response.members.into_iter().map(member).collect::<Result<_>>()?,
         offsets: response
             .offsets
             .into_iter()
             .map(committed)
             .collect::<Result<_>>()?,
+    };
+    Ok(WholeGroup {
+        description,
+        uncommitted: partitions(&response.uncommitted)?,
     })
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use axum::Json;
 use serde::Serialize;
 use serde_json::json;
-use tidelog_client::{ErrorCode, GroupDescription, HistoryQuery};
+use tidelog_client::{ErrorCode, HistoryQuery, WholeGroup};
 use tidelog_toolkit::lag::{self, TopicFigures, known_lag_of, lag_of, partitions_of, readable};
 
 use super::Answer;
@@ -60,8 +60,8 @@ struct Progress<'a> {
 }
 
 /// Describes a group. If it does not exist, the error suggests a similar name.
-pub(super) async fn find(session: &Session, name: &str) -> Result<GroupDescription, ApiError> {
-    match session.admin().describe_group(name).await {
+pub(super) async fn find(session: &Session, name: &str) -> Result<WholeGroup, ApiError> {
+    match session.admin().describe_whole_group(name).await {
         Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => {
             let snapshot = session.snapshot().await?;
             let names = snapshot.groups.iter().map(|group| group.group_id.as_str());
@@ -78,8 +78,9 @@ pub(super) async fn find(session: &Session, name: &str) -> Result<GroupDescripti
 
 pub(super) async fn describe(session: Session, PathParts(name): PathParts<String>, query: Query) -> Answer {
     query.allow(&[])?;
-    let (group, snapshot) = tokio::try_join!(find(&session, &name), session.snapshot())?;
-    let bounds = readable(&session.admin(), partitions_of(&group)).await;
+    let (whole, snapshot) = tokio::try_join!(find(&session, &name), session.snapshot())?;
+    let bounds = readable(&session.admin(), partitions_of(&whole)).await;
+    let group = &whole.description;
     let owners = group.members.iter().flat_map(|member| {
         member
             .assigned
@@ -91,7 +92,7 @@ pub(super) async fn describe(session: Session, PathParts(name): PathParts<String
         member: owners.get(&offsets.partition).copied(),
         offsets,
     };
-    let partitions: Vec<_> = lag::progress(&group, &bounds).into_iter().map(progress).collect();
+    let partitions: Vec<_> = lag::progress(&whole, &bounds).into_iter().map(progress).collect();
     let mut lags: BTreeMap<Option<&str>, Vec<Option<u64>>> = BTreeMap::new();
     for partition in &partitions {
         lags.entry(partition.member)
@@ -145,7 +146,7 @@ pub(super) async fn describe(session: Session, PathParts(name): PathParts<String
 /// Deletes a group without members, and its offsets.
 pub(super) async fn delete(session: Session, PathParts(name): PathParts<String>, query: Query) -> Answer {
     query.allow(&[])?;
-    let group = find(&session, &name).await?.group_id;
+    let group = find(&session, &name).await?.description.group_id;
     session
         .change(async move |admin| admin.delete_group(&group).await)
         .await?;

@@ -108,7 +108,7 @@ pub(super) async fn set(
     // With named topics, the group need not exist yet.
     let names_topics = change.topic.is_some() || change.plan.is_some();
     let members = match groups::find(&session, &name).await {
-        Ok(group) => group.members,
+        Ok(group) => group.description.members,
         Err(error) if error.status == StatusCode::NOT_FOUND && names_topics => Vec::new(),
         Err(error) => return Err(error),
     };

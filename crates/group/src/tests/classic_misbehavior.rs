@@ -173,7 +173,7 @@ fn member_that_never_syncs_is_removed() {
 
 #[test]
 fn unassigned_member_still_restarts_offset_retention() {
-    let mut bench = Bench::new(&[1]);
+    let mut bench = upkeep::with_a_week_of_retention(&[1]);
     bench.commit(None, &[("t1", 0, 5)]);
     let day = Duration::from_hours(24);
     bench.pass(6 * day);

@@ -117,10 +117,7 @@ fn moving_group_is_stuck_only_while_its_age_does_not_fall() {
             progress = rounds.progress(MINUTE_MS);
         }
         assert_eq!(progress.is_stuck, is_stuck);
-        assert_eq!(
-            progress.records_per_second,
-            Some(records_per_minute as f64 / 60.0)
-        );
+        assert_eq!(progress.records_per_minute, Some(records_per_minute));
     }
 }
 

@@ -210,7 +210,7 @@ fn only_offset_and_group_deletions_are_splittable() {
     assert!(is_splittable(&bench, expire_offsets));
 }
 
-fn with_a_week_of_retention(counts: &[u32]) -> Bench {
+pub(super) fn with_a_week_of_retention(counts: &[u32]) -> Bench {
     let config = GroupConfig {
         offsets_retention: Some(7 * DAY),
         ..GroupConfig::default()

@@ -109,7 +109,6 @@ mod tests {
             topic_regex: None,
         };
         GroupDescription {
-            uncommitted: Vec::new(),
             group_id: "g".to_owned(),
             state: "Stable".to_owned(),
             assignor: "uniform".to_owned(),

@@ -6,7 +6,7 @@ use std::ops::Range;
 use anyhow::Result;
 use clap::Args;
 use serde::Serialize;
-use tidelog_client::{GroupCoordinator, GroupDescription, TopicPartition};
+use tidelog_client::{GroupCoordinator, TopicPartition, WholeGroup};
 use tidelog_toolkit::lag::{self, TopicFigures, partitions_of, readable, skips_text};
 use tidelog_toolkit::units::rough_duration;
 use tidelog_types::plural;
@@ -81,7 +81,7 @@ pub(super) struct ShownOffset {
 /// Runs the command.
 pub(super) async fn run(flags: &Flags) -> Result<()> {
     let admin = flags.connect.admin().await?;
-    let group = match admin.describe_group(&flags.group).await {
+    let group = match admin.describe_whole_group(&flags.group).await {
         Ok(group) => group,
         Err(error) => return Err(suggest::group_error(&admin, &flags.group, error).await),
     };
@@ -116,11 +116,12 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
 
 impl ShownGroup {
     fn new(
-        group: GroupDescription,
+        group: WholeGroup,
         coordinator: Option<GroupCoordinator>,
         readable: &BTreeMap<TopicPartition, Range<u64>>,
     ) -> Self {
         let offsets = progress(&group, readable);
+        let group = group.description;
         let partition = |partition: TopicPartition| ShownPartition {
             topic: partition.topic.to_string(),
             partition: partition.partition.0,
@@ -161,7 +162,7 @@ impl ShownGroup {
 
 /// Returns the committed offset and the lag of every partition that the group reads.
 pub(super) fn progress(
-    group: &GroupDescription,
+    group: &WholeGroup,
     readable: &BTreeMap<TopicPartition, Range<u64>>,
 ) -> Vec<ShownOffset> {
     let offset = |progress: lag::Progress| ShownOffset {
@@ -296,7 +297,7 @@ fn offsets(group: &ShownGroup) -> Columns {
 
 #[cfg(test)]
 mod tests {
-    use tidelog_client::{CommittedOffset, GroupMember};
+    use tidelog_client::{CommittedOffset, GroupDescription, GroupMember};
 
     use super::*;
 
@@ -307,13 +308,12 @@ mod tests {
         }
     }
 
-    fn group() -> GroupDescription {
-        GroupDescription {
+    fn group() -> WholeGroup {
+        WholeGroup::from(GroupDescription {
             group_id: "g".to_owned(),
             state: "Stable".to_owned(),
             assignor: "uniform".to_owned(),
             group_epoch: 2,
-            uncommitted: Vec::new(),
             members: vec![GroupMember {
                 member_id: "m".to_owned(),
                 instance_id: None,
@@ -333,7 +333,7 @@ mod tests {
                 metadata: String::new(),
                 committed_ms: 0,
             }],
-        }
+        })
     }
 
     #[test]
@@ -370,9 +370,9 @@ mod tests {
     #[test]
     fn member_without_partitions_is_shown() {
         let mut idle = group();
-        idle.members[0].assigned.clear();
-        idle.members[0].topic_regex = Some("fl.*".to_owned());
-        idle.offsets.clear();
+        idle.description.members[0].assigned.clear();
+        idle.description.members[0].topic_regex = Some("fl.*".to_owned());
+        idle.description.offsets.clear();
         let coordinator = GroupCoordinator {
             broker_id: 2,
             address: "127.0.0.1:7271".to_owned(),

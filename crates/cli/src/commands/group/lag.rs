@@ -6,7 +6,7 @@ use std::ops::Range;
 use anyhow::Result;
 use clap::Args;
 use serde::Serialize;
-use tidelog_client::{Admin, ErrorCode, GroupDescription, TopicPartition};
+use tidelog_client::{Admin, ErrorCode, TopicPartition, WholeGroup};
 use tidelog_toolkit::lag::{partitions_of, readable, sum};
 
 use super::describe::{ShownOffset, progress, report_beyond_end};
@@ -59,7 +59,7 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
     })
 }
 
-async fn described(admin: &Admin, names: &[String]) -> Result<Vec<GroupDescription>> {
+async fn described(admin: &Admin, names: &[String]) -> Result<Vec<WholeGroup>> {
     let all = names.is_empty();
     let names = if all {
         let listed = admin.list_groups().await?;
@@ -70,7 +70,7 @@ async fn described(admin: &Admin, names: &[String]) -> Result<Vec<GroupDescripti
     };
     let mut groups = Vec::with_capacity(names.len());
     for name in names {
-        match admin.describe_group(&name).await {
+        match admin.describe_whole_group(&name).await {
             Ok(group) => groups.push(group),
             // The group was deleted after it was listed.
             Err(error) if all && error.code() == Some(ErrorCode::GroupIdNotFound) => {}
@@ -85,11 +85,11 @@ async fn described(admin: &Admin, names: &[String]) -> Result<Vec<GroupDescripti
 }
 
 impl ShownLag {
-    fn new(group: &GroupDescription, readable: &BTreeMap<TopicPartition, Range<u64>>) -> Self {
+    fn new(group: &WholeGroup, readable: &BTreeMap<TopicPartition, Range<u64>>) -> Self {
         let partitions = progress(group, readable);
         Self {
-            group: group.group_id.clone(),
-            state: group.state.clone(),
+            group: group.description.group_id.clone(),
+            state: group.description.state.clone(),
             lag: sum(partitions.iter().map(|partition| partition.lag)),
             partitions,
         }
