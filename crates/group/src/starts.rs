@@ -13,6 +13,9 @@ use tidelog_types::{Offset, SkipReason, TopicIdPartition, UserName};
 
 /// Time for which a note is kept.
 pub const NOTE_TIME: Duration = Duration::from_mins(10);
+/// Time for which the note of a jump is kept. It counts once its client commits behind it, which
+/// librdkafka and sarama do only after the partition's next record.
+pub const JUMP_TIME: Duration = Duration::from_hours(35 * 24);
 /// Maximum number of pairs of a reader and a partition.
 const MAX_ENTRIES: usize = 100_000;
 /// Maximum number of starts of one pair. Several groups may share a client id and a host.
@@ -50,7 +53,11 @@ pub struct Jump {
 struct Entry {
     /// Oldest first, each with its time.
     starts: Vec<(Duration, Offset, Option<Jump>)>,
-    last: Duration,
+}
+
+/// Returns the time for which a start is kept.
+const fn kept_for(jump: Option<Jump>) -> Duration {
+    if jump.is_some() { JUMP_TIME } else { NOTE_TIME }
 }
 
 #[derive(Debug, Default)]
@@ -131,7 +138,6 @@ impl Starts {
                 entry.starts.remove(0);
             }
             entry.starts.push((now, offset, jump));
-            entry.last = now;
         }
     }
 
@@ -152,7 +158,9 @@ impl Starts {
                 })
             })
         });
-        let mut starts: Vec<_> = of_readers.filter(|start| start.age <= NOTE_TIME).collect();
+        let mut starts: Vec<_> = of_readers
+            .filter(|start| start.age <= kept_for(start.jump))
+            .collect();
         starts.sort_by_key(|start| start.age);
         starts.truncate(max);
         starts
@@ -162,7 +170,12 @@ impl Starts {
     pub fn expire(&mut self, now: Duration) {
         self.readers.retain(|_, notes| {
             notes.awaited.retain(|_, (at, _)| now <= *at + NOTE_TIME);
-            notes.started.retain(|_, entry| now <= entry.last + NOTE_TIME);
+            notes.started.retain(|_, entry| {
+                entry
+                    .starts
+                    .iter()
+                    .any(|&(at, _, jump)| now <= at + kept_for(jump))
+            });
             notes.len() > 0
         });
         self.count = self.readers.values().map(Notes::len).sum();
@@ -238,6 +251,14 @@ pub(crate) mod tests {
             fetch(&mut starts, &own, next);
         }
         assert_eq!(noted(&starts, Duration::ZERO), [(80, Some(20)), (80, None)]);
+        starts.expire(JUMP_TIME);
+        assert_eq!(
+            noted(&starts, JUMP_TIME),
+            [(80, Some(20))],
+            "its commit may come late"
+        );
+        starts.expire(2 * JUMP_TIME);
+        assert!(starts.is_empty());
     }
 
     #[test]
