@@ -11,6 +11,7 @@ use tidelog_client::{
     UnavailablePartition,
 };
 use tidelog_toolkit::FindingKind;
+use tidelog_toolkit::lag;
 use tidelog_toolkit::verdict::listeners::{self, Listeners};
 use tidelog_toolkit::verdict::{self, Figures, HealthFinding, Severity, groups, unavailable};
 
@@ -42,8 +43,15 @@ pub(crate) struct Snapshot {
 pub(crate) struct TopicFigures {
     pub(crate) size_bytes: u64,
     pub(crate) records_per_second: f64,
-    /// The largest lag of any group.
+    /// The largest lag of any group, in the partitions whose leader responded.
     pub(crate) lag: u64,
+    has_unknown_lag: bool,
+}
+
+impl TopicFigures {
+    pub(crate) fn known_lag(&self) -> Option<u64> {
+        lag::known(self.lag, self.has_unknown_lag)
+    }
 }
 
 impl Snapshot {
@@ -112,10 +120,11 @@ impl Snapshot {
             .groups
             .iter()
             .flat_map(|group| &group.topics)
-            .filter(|topic| topic.lag > 0)
+            .filter(|topic| topic.lag > 0 || topic.progress.unknown_partitions > 0)
         {
-            let largest = &mut self.loads.entry(topic.topic.clone()).or_default().lag;
-            *largest = topic.lag.max(*largest);
+            let figures = self.loads.entry(topic.topic.clone()).or_default();
+            figures.lag = topic.lag.max(figures.lag);
+            figures.has_unknown_lag |= topic.progress.unknown_partitions > 0;
         }
         self.groups.extend(load.groups);
     }
@@ -131,10 +140,14 @@ impl Snapshot {
     }
 
     /// Returns the groups that read a topic, with their lag in it.
-    pub(crate) fn readers<'a>(&'a self, topic: &'a str) -> impl Iterator<Item = (&'a GroupLoad, u64)> {
-        self.groups
-            .iter()
-            .filter_map(move |group| Some((group, group.topics.iter().find(|read| read.topic == topic)?.lag)))
+    pub(crate) fn readers<'a>(
+        &'a self,
+        topic: &'a str,
+    ) -> impl Iterator<Item = (&'a GroupLoad, Option<u64>)> {
+        self.groups.iter().filter_map(move |group| {
+            let read = group.topics.iter().find(|read| read.topic == topic)?;
+            Some((group, lag::known(read.lag, read.progress.unknown_partitions > 0)))
+        })
     }
 
     /// Returns the findings about the cluster, and then those about its groups.

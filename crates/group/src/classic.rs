@@ -12,6 +12,7 @@ use crate::consumer_protocol;
 use crate::ids::{InstanceId, MemberId, RequestId};
 use crate::record::{AssignedIds, ClassicMember, ClassicValue, GROUP_BYTES, GroupValue};
 use crate::state::{Group, GroupPhase, State};
+use crate::topics::Topics;
 
 /// The classic groups of a coordinator, indexed by their next deadline.
 #[derive(Debug, Default)]
@@ -180,6 +181,13 @@ impl Member {
 }
 
 impl ClassicGroup {
+    /// Returns the names of the last assignment that have passed to another topic since.
+    pub(crate) fn replaced_topics(&self, topics: &Topics) -> impl Iterator<Item = &TopicName> {
+        let assigned = self.topic_ids.iter();
+        let replaced = assigned.filter(|(name, id)| topics.get(name).is_some_and(|now| Some(now.id) != **id));
+        replaced.map(|(name, _)| name)
+    }
+
     /// Returns the topics that the members subscribe to. `None` if their metadata is not in the
     /// consumer protocol's format.
     pub(crate) fn topics(&self) -> Option<BTreeSet<TopicName>> {

@@ -60,6 +60,7 @@ pub struct Positions<'a> {
     now_ms: i64,
     pub has_committed: bool,
     assigned: OnceCell<BTreeMap<TopicId, u32>>,
+    last_use_ms: OnceCell<i64>,
     /// The latest topic that was asked about, with the number of its older partitions.
     latest: std::cell::Cell<Option<(TopicId, u32)>>,
 }
@@ -73,6 +74,7 @@ impl<'a> Positions<'a> {
             now_ms,
             has_committed: state.has_committed(group),
             assigned: OnceCell::new(),
+            last_use_ms: OnceCell::new(),
             latest: std::cell::Cell::new(None),
         }
     }
@@ -169,6 +171,10 @@ impl<'a> Positions<'a> {
         })
     }
 
+    pub(crate) fn uses(&self) -> impl Iterator<Item = (&TopicName, &Arc<TopicUse>)> {
+        self.state.topic_uses(self.group)
+    }
+
     /// Returns the group's record for a name, or the one that it would get now.
     pub fn topic_use(&self, name: &TopicName) -> Option<Arc<TopicUse>> {
         let stored = self.state.topic_use(self.group, name).cloned();
@@ -183,13 +189,12 @@ impl<'a> Positions<'a> {
             .max();
         let assigned = self.assigned().get(&topic.id).copied();
         let is_young = || {
-            partitions_of(topic)
-                .take(1)
-                .any(|first| self.topics.is_young(first, self.now_ms))
+            let mut first = partitions_of(topic).take(1);
+            first.any(|first| self.topics.was_young_in(first, self.last_use_ms()..=self.now_ms))
         };
         let older_partitions = match assigned.filter(|_| committed_ms.is_none() && self.topics.has_positions)
         {
-            // A pattern finds a new topic only minutes after its first records.
+            // A pattern finds a new topic only minutes after its first records, or after a rest.
             Some(_) if self.has_committed && is_young() => 0,
             Some(count) => count,
             None => self.older_than_group(topic),
@@ -204,6 +209,18 @@ impl<'a> Positions<'a> {
             lost_ms: None,
             deleted: None,
         }
+    }
+
+    /// Returns the last stored use of any topic.
+    fn last_use_ms(&self) -> i64 {
+        *self.last_use_ms.get_or_init(|| {
+            let commits = self
+                .state
+                .offsets(self.group)
+                .map(|(_, offset)| offset.committed_ms);
+            let uses = self.uses().map(|(_, used)| used.used_ms);
+            commits.chain(uses).max().unwrap_or(self.now_ms)
+        })
     }
 
     /// Counts the partitions that are older than the group, for a use whose start was not seen.

@@ -86,6 +86,17 @@ impl GroupPositions {
                 partitions: partitions.iter().map(of_partition).collect(),
             })
         };
+        // The count of a deleted topic's unread records outlasts the topic.
+        let deleted = positions.uses().filter(|(name, _)| topics.get(name).is_none());
+        let deleted = deleted.filter_map(|(name, used)| {
+            Some(TopicPositions {
+                name: name.clone(),
+                id: used.deleted?.0,
+                used: Arc::clone(used),
+                committed_ms: None,
+                partitions: Vec::new(),
+            })
+        });
         Self {
             group: positions.group.clone(),
             members,
@@ -93,8 +104,23 @@ impl GroupPositions {
             topics: all
                 .chunk_by(|a, b| a.topic_id == b.topic_id)
                 .filter_map(of_topic)
+                .chain(deleted)
                 .collect(),
         }
+    }
+
+    /// Returns the beginnings that need no note, such as those of members that started before the
+    /// notes were kept. In an empty log, every reset policy gives the same offset.
+    fn evident_beginnings(&self, logs: &Logs) -> impl Iterator<Item = Observation> {
+        let unknown = self
+            .partitions()
+            .filter(|one| self.has_committed && one.position == Position::Unknown && one.owner.is_some());
+        unknown.filter_map(|one| {
+            let readable = &logs.get(&one.id)?.readable;
+            readable
+                .is_empty()
+                .then_some(Observation::Began(one.id, readable.end))
+        })
     }
 
     pub fn partitions(&self) -> impl Iterator<Item = &PartitionPosition> {
@@ -198,8 +224,8 @@ pub struct Report {
     /// For each group, one entry for each of its topics.
     pub groups: Vec<Vec<TopicReport>>,
     pub passages: Vec<Passage>,
-    /// The unread records of the topics that were deleted since the last round.
-    pub deletions: Vec<(GroupId, Observation)>,
+    /// Evident beginnings, and the unread records of the topics that were deleted since the last round.
+    pub observations: Vec<(GroupId, Observation)>,
 }
 
 /// Two samples of a figure, with their times. The older is one to two spans old, once that long has
@@ -224,6 +250,8 @@ impl Samples {
 struct Trail {
     name: Option<TopicName>,
     offsets: BTreeMap<PartitionIndex, Offset>,
+    /// The gaps below these offsets are counted already.
+    raised: BTreeMap<PartitionIndex, Offset>,
     lag: u64,
     advanced: i64,
     advances: Samples,
@@ -246,6 +274,12 @@ impl Tracker {
             .entry((group.clone(), partition.topic_id))
             .or_default();
         trail.offsets.entry(partition.partition).or_insert(offset);
+    }
+
+    /// Notes that a position is raised to its log's start, which counts that gap.
+    pub fn note_raised(&mut self, group: &GroupId, partition: TopicIdPartition, start: Offset) {
+        let trail = self.trails.entry((group.clone(), partition.topic_id));
+        trail.or_default().raised.insert(partition.partition, start);
     }
 
     /// Returns the positions whose first record is to be looked up: for running groups the longest
@@ -316,12 +350,16 @@ impl Tracker {
                 self.trails.insert(key, trail);
             }
             report.groups.push(topics);
+            let began = group
+                .evident_beginnings(logs)
+                .map(|began| (group.group.clone(), began));
+            report.observations.extend(began);
         }
         let deleted = earlier
             .into_iter()
             .filter(|((_, id), trail)| trail.lag > 0 && image.topic(*id).is_none());
         report
-            .deletions
+            .observations
             .extend(deleted.filter_map(|((group, id), trail)| {
                 Some((group, Observation::TopicDeleted(trail.name?, id, trail.lag)))
             }));
@@ -396,6 +434,7 @@ impl Trail {
             let Some(from) = self
                 .offsets
                 .insert(one.id.partition, to)
+                .map(|from| from.max(self.raised.get(&one.id.partition).copied().unwrap_or_default()))
                 .filter(|from| *from < to)
             else {
                 continue;

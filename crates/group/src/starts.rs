@@ -1,8 +1,9 @@
 //! A leader's notes of the offsets at which readers start.
 //!
 //! A client without a position looks up an offset, and fetches from it. The lookup alone proves
-//! nothing, since sarama always asks for both ends. So a *start* is a reader's first fetch after a
-//! lookup, or after OFFSET_OUT_OF_RANGE. Coordinators collect the notes.
+//! nothing, since sarama always asks for both ends. Nor does the next fetch, since a running
+//! neighbour may have the same client id and host. So a *start* is a reader's fetch of an offset that
+//! it has looked up, or of the log start after OFFSET_OUT_OF_RANGE. Coordinators collect the notes.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,8 +19,9 @@ pub const NOTE_TIME: Duration = Duration::from_mins(10);
 pub const JUMP_TIME: Duration = Duration::from_hours(35 * 24);
 /// Maximum number of pairs of a reader and a partition.
 const MAX_ENTRIES: usize = 100_000;
-/// Maximum number of starts of one pair. Several groups may share a client id and a host.
-const MAX_STARTS: usize = 4;
+/// Maximum number of starts of one pair, and of its lookups. Several groups may share a client id and
+/// a host. The lowest offset always stays, because a group that lost it would skip records.
+const MAX_STARTS: usize = 8;
 
 /// The identity that links a client's requests to a coordinator with those to a leader.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -60,10 +62,35 @@ const fn kept_for(jump: Option<Jump>) -> Duration {
     if jump.is_some() { JUMP_TIME } else { NOTE_TIME }
 }
 
+/// A step that comes before a start.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Lookup {
+    /// ListOffsets returned this offset.
+    Found(Offset),
+    /// A fetch of this offset got OFFSET_OUT_OF_RANGE.
+    Refused(Offset),
+}
+
+#[derive(Debug, Default)]
+struct Awaited {
+    last: Duration,
+    /// Oldest first.
+    found: Vec<Offset>,
+    refused: Option<Offset>,
+}
+
+/// Appends an entry. If the list is full, the oldest goes, unless it has the lowest offset.
+fn push_bounded<T>(list: &mut Vec<T>, new: T, offset: impl Fn(&T) -> Offset) {
+    if list.len() >= MAX_STARTS {
+        let is_lowest = list[1..].iter().all(|other| offset(other) > offset(&list[0]));
+        list.remove(usize::from(is_lowest));
+    }
+    list.push(new);
+}
+
 #[derive(Debug, Default)]
 struct Notes {
-    /// The partitions whose next fetch is a start, with the offset that was out of range.
-    awaited: BTreeMap<TopicIdPartition, (Duration, Option<Offset>)>,
+    awaited: BTreeMap<TopicIdPartition, Awaited>,
     started: BTreeMap<TopicIdPartition, Entry>,
 }
 
@@ -87,23 +114,27 @@ impl Starts {
         self.readers.is_empty()
     }
 
-    /// Notes that a reader has looked up an offset, or was refused one that is `out_of_range`.
+    /// Notes that a reader may be about to start.
     pub fn expect(
         &mut self,
         reader: &Arc<Reader>,
-        (partition, out_of_range): (TopicIdPartition, Option<Offset>),
+        (partition, lookup): (TopicIdPartition, Lookup),
         now: Duration,
     ) {
         if self.count >= MAX_ENTRIES {
             self.make_room(now);
         }
         let awaited = &mut self.readers.entry(Arc::clone(reader)).or_default().awaited;
-        let known = awaited.get(&partition).copied();
-        self.count += usize::from(known.is_none());
-        awaited.insert(
-            partition,
-            (now, out_of_range.or(known.and_then(|(_, from)| from))),
-        );
+        self.count += usize::from(!awaited.contains_key(&partition));
+        let awaited = awaited.entry(partition).or_default();
+        awaited.last = now;
+        match lookup {
+            Lookup::Found(offset) => {
+                awaited.found.retain(|found| *found != offset);
+                push_bounded(&mut awaited.found, offset, |found| *found);
+            }
+            Lookup::Refused(offset) => awaited.refused = Some(offset),
+        }
     }
 
     /// Notes a reader's fetch. `log` returns a partition's log start and why it last rose.
@@ -122,10 +153,10 @@ impl Starts {
             return;
         };
         for (partition, offset) in offsets {
-            let Some((_, out_of_range)) = notes.awaited.remove(&partition) else {
+            let Some(awaited) = notes.awaited.get_mut(&partition) else {
                 continue;
             };
-            let jump = out_of_range.filter(|from| *from < offset).and_then(|from| {
+            let jump = awaited.refused.filter(|from| *from < offset).and_then(|from| {
                 let (log_start, reason) = log(partition)?;
                 Some(Jump {
                     from,
@@ -133,11 +164,18 @@ impl Starts {
                     reason,
                 })
             });
-            let entry = notes.started.entry(partition).or_default();
-            if entry.starts.len() >= MAX_STARTS {
-                entry.starts.remove(0);
+            if !awaited.found.contains(&offset) && jump.is_none_or(|jump| jump.log_start != offset) {
+                continue;
             }
-            entry.starts.push((now, offset, jump));
+            awaited.found.retain(|found| *found != offset);
+            awaited.refused = None;
+            if awaited.found.is_empty() {
+                notes.awaited.remove(&partition);
+            }
+            self.count += usize::from(!notes.started.contains_key(&partition));
+            let starts = &mut notes.started.entry(partition).or_default().starts;
+            starts.retain(|&(_, known, from)| (known, from) != (offset, jump));
+            push_bounded(starts, (now, offset, jump), |(_, offset, _)| *offset);
         }
     }
 
@@ -169,7 +207,7 @@ impl Starts {
     /// Drops the notes that are too old.
     pub fn expire(&mut self, now: Duration) {
         self.readers.retain(|_, notes| {
-            notes.awaited.retain(|_, (at, _)| now <= *at + NOTE_TIME);
+            notes.awaited.retain(|_, awaited| now <= awaited.last + NOTE_TIME);
             notes.started.retain(|_, entry| {
                 entry
                     .starts
@@ -221,6 +259,10 @@ pub(crate) mod tests {
         starts.fetched(reader, [(p(1, 0), Offset(offset))], Duration::ZERO, log);
     }
 
+    fn look_up(starts: &mut Starts, reader: &Arc<Reader>, offset: u64) {
+        starts.expect(reader, (p(1, 0), Lookup::Found(Offset(offset))), Duration::ZERO);
+    }
+
     fn noted(starts: &Starts, now: Duration) -> Vec<(u64, Option<u64>)> {
         let all = starts.collect(&set(&[p(1, 0)]), now, usize::MAX).into_iter();
         all.map(|start| (start.offset.0, start.jump.map(|jump| jump.from.0)))
@@ -228,11 +270,13 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn only_the_first_fetch_after_a_lookup_is_a_start() {
+    fn only_a_fetch_of_an_offset_that_was_looked_up_is_a_start() {
         let (mut starts, own) = (Starts::default(), reader("a", "h"));
         fetch(&mut starts, &own, 3);
-        starts.expect(&own, (p(1, 0), None), Duration::ZERO);
-        fetch(&mut starts, &reader("b", "h"), 5);
+        look_up(&mut starts, &own, 7);
+        fetch(&mut starts, &reader("b", "h"), 7);
+        // A running neighbour has the same client id and host.
+        fetch(&mut starts, &own, 30);
         assert_eq!(noted(&starts, Duration::ZERO), []);
         fetch(&mut starts, &own, 7);
         fetch(&mut starts, &own, 9);
@@ -246,8 +290,8 @@ pub(crate) mod tests {
     fn start_after_a_deleted_offset_is_a_jump() {
         let (mut starts, own) = (Starts::default(), reader("a", "h"));
         for (refused, next) in [(20, 80), (900, 80)] {
-            starts.expect(&own, (p(1, 0), Some(Offset(refused))), Duration::ZERO);
-            starts.expect(&own, (p(1, 0), None), Duration::ZERO);
+            starts.expect(&own, (p(1, 0), Lookup::Refused(Offset(refused))), Duration::ZERO);
+            look_up(&mut starts, &own, next);
             fetch(&mut starts, &own, next);
         }
         assert_eq!(noted(&starts, Duration::ZERO), [(80, Some(20)), (80, None)]);
@@ -262,12 +306,27 @@ pub(crate) mod tests {
     }
 
     #[test]
+    fn many_neighbours_do_not_displace_the_lowest_start() {
+        let (mut starts, own) = (Starts::default(), reader("a", "h"));
+        look_up(&mut starts, &own, 7);
+        for end in 100..120 {
+            look_up(&mut starts, &own, end);
+        }
+        fetch(&mut starts, &own, 7);
+        for end in 120..140 {
+            look_up(&mut starts, &own, end);
+            fetch(&mut starts, &own, end);
+        }
+        assert!(noted(&starts, Duration::ZERO).contains(&(7, None)));
+    }
+
+    #[test]
     fn monitor_of_many_partitions_displaces_no_start() {
         let (mut starts, own, monitor) = (Starts::default(), reader("a", "h"), reader("monitor", "h"));
-        starts.expect(&own, (p(1, 0), None), Duration::ZERO);
+        look_up(&mut starts, &own, 7);
         fetch(&mut starts, &own, 7);
         for index in 0..MAX_ENTRIES as u32 + 10 {
-            starts.expect(&monitor, (p(2, index), None), Duration::ZERO);
+            starts.expect(&monitor, (p(2, index), Lookup::Found(Offset(1))), Duration::ZERO);
         }
         assert!(starts.count < MAX_ENTRIES);
         assert_eq!(noted(&starts, Duration::ZERO), [(7, None)]);

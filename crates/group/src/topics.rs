@@ -1,6 +1,7 @@
 //! The groups' view of the cluster's topics.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 
 use tidelog_cluster::maps::{OrdMap, differing_keys};
 use tidelog_cluster::{ClusterImage, TopicImage, level};
@@ -157,10 +158,18 @@ impl Topics {
 
     /// True if a partition was added, or its topic created, in the last ten minutes.
     pub(crate) fn is_young(&self, partition: TopicIdPartition, now_ms: i64) -> bool {
+        self.was_young_in(partition, now_ms..=now_ms)
+    }
+
+    /// True if a partition was young at any of these times.
+    pub(crate) fn was_young_in(&self, partition: TopicIdPartition, times_ms: RangeInclusive<i64>) -> bool {
         let created_ms = self
             .added_ms(partition)
             .or_else(|| partition.topic_id.created_ms());
-        created_ms.is_some_and(|created_ms| now_ms.abs_diff(created_ms) < YOUNG_MS)
+        created_ms.is_some_and(|created_ms| {
+            let nearest_ms = created_ms.max(*times_ms.start()).min(*times_ms.end());
+            nearest_ms.abs_diff(created_ms) < YOUNG_MS
+        })
     }
 
     /// Resolves a partition by topic name. Fails if it does not exist, or if the topic does not

@@ -113,7 +113,12 @@ pub fn sum(lags: impl IntoIterator<Item = Option<u64>>) -> Option<u64> {
     let add =
         |(sum, is_whole): (u64, bool), lag: Option<u64>| (sum + lag.unwrap_or(0), is_whole && lag.is_some());
     let (sum, is_whole) = lags.into_iter().fold((0, true), add);
-    (sum > 0 || is_whole).then_some(sum)
+    known(sum, !is_whole)
+}
+
+/// Returns a lag, unless it is a 0 that leaves partitions out.
+pub fn known(lag: u64, is_partial: bool) -> Option<u64> {
+    (lag > 0 || !is_partial).then_some(lag)
 }
 
 /// Returns a group's lag in the partitions whose leader responded.
@@ -127,7 +132,7 @@ pub fn known_lag_of(group: &GroupLoad) -> Option<u64> {
         .topics
         .iter()
         .all(|topic| topic.progress.unknown_partitions == 0);
-    sum([Some(lag_of(group)), is_whole.then_some(0)])
+    known(lag_of(group), !is_whole)
 }
 
 /// Lists the counts with their reasons, such as `40 (trim), 2 (reset)`.

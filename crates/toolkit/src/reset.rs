@@ -240,8 +240,14 @@ impl Reset {
             });
         }
         let offsets = self.partitions.iter();
-        let offsets =
-            offsets.map(|(partition, one)| (partition.clone(), one.known.topic_id, one.offset.into()));
+        let offsets = offsets.map(|(partition, one)| {
+            let mut at = OffsetAndMetadata::new(one.offset);
+            // Brokers count the records that a tool passes as skipped, unless it adds metadata.
+            if one.skipped.is_empty() && one.offset > one.known.next() {
+                at.metadata.push_str("read by a cursor");
+            }
+            (partition.clone(), one.known.topic_id, at)
+        });
         Ok(offsets.collect())
     }
 }

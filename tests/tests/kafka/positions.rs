@@ -21,6 +21,7 @@ use super::fetch::fetch;
 use super::offsets::{commit, committed, group_id};
 
 const NONE: i64 = -1;
+const UNKNOWN_MEMBER_ID: i16 = 25;
 const REBALANCE_IN_PROGRESS: i16 = 27;
 
 /// The only member of a classic group that reads `t`.
@@ -209,7 +210,9 @@ async fn running_and_stopped_groups_read_a_recreated_topic_from_its_start() -> R
     .await?;
     // aiokafka commits its old position just before it rejoins.
     running.commit(5).await?;
-    running.join().await?;
+    // A cooperative member keeps its positions for as long as it is a member.
+    ensure!(running.join().await.is_err() && running.heartbeat().await? == UNKNOWN_MEMBER_ID);
+    let mut running = Member::start(&address, "running", &[0]).await?;
     assert_eq!(running.begin().await?, [0]);
     running.commit(1).await?;
     assert_eq!(running.offsets().await?, [1]);

@@ -15,6 +15,8 @@ const TIMEOUT: Duration = Duration::from_secs(90);
 const DAY: Duration = Duration::from_hours(24);
 const RECORDS: usize = 100;
 const READ: usize = 10;
+/// After a restart, a log's last 256 KiB count as just appended, unless a batch fills them.
+const VALUE_BYTES: usize = 50_000;
 
 /// One broker, and a group `billing` that has read a few records of each of its topics.
 struct Site {
@@ -34,10 +36,10 @@ impl Site {
         })
     }
 
-    fn fill(&self, topic: &str, flags: &[&str], value_bytes: usize) -> Result<()> {
+    fn fill(&self, topic: &str, flags: &[&str]) -> Result<()> {
         self.program
             .ok(&[&["topic", "create", topic, "-p", "1"], flags].concat())?;
-        let lines = format!("{}\n", "x".repeat(value_bytes)).repeat(RECORDS);
+        let lines = format!("{}\n", "x".repeat(VALUE_BYTES)).repeat(RECORDS);
         let produce = ["produce", topic, "--compression", "none"];
         let produced = self.program.run_with_input(&produce, &lines)?;
         ensure!(produced.status.success(), "{produced:?}");
@@ -100,9 +102,9 @@ impl Site {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_the_default_retention_waits_for_a_group_and_only_for_five_weeks() -> Result<()> {
     let mut site = Site::start(Cluster::prepare(1, false, &[])?).await?;
-    site.fill("orders", &[], 10)?;
-    site.fill("dropped", &[], 10)?;
-    site.fill("chosen", &["--config", "retention.ms=7d"], 10)?;
+    site.fill("orders", &[])?;
+    site.fill("dropped", &[])?;
+    site.fill("chosen", &["--config", "retention.ms=7d"])?;
 
     site.go_to_day(8).await?;
     site.until_empty("chosen").await?;
@@ -127,7 +129,7 @@ async fn health_warns_and_then_a_hold_gives_way_to_a_filling_disk() -> Result<()
         .broker(1)
         .set_env("TIDELOG__BROKER__MEMORY_BUDGET", "64MiB");
     let mut site = Site::start(cluster).await?;
-    site.fill("orders", &[], 50_000)?;
+    site.fill("orders", &[])?;
 
     site.go_to_day(8).await?;
     site.until_health_says("billing").await?;
@@ -150,7 +152,7 @@ async fn health_warns_and_then_a_hold_gives_way_to_a_filling_disk() -> Result<()
 async fn record_that_waits_behind_a_hung_member_shows_with_its_age() -> Result<()> {
     let mut site = Site::start(Cluster::prepare(1, false, &[])?).await?;
     let filled_ms = jiff::Timestamp::now().as_millisecond();
-    site.fill("orders", &[], 10)?;
+    site.fill("orders", &[])?;
     site.go_to_day(2).await?;
     let client = Client::builder(site.cluster.bootstrap()).connect().await?;
     let mut member = client.group("billing").topics(["orders"]).build().await?;

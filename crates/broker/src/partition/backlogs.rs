@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use tidelog_fair::Party;
 use tidelog_group::progress::Waiting;
-use tidelog_group::starts::{Reader, Start};
+use tidelog_group::starts::{Lookup, Reader, Start};
 use tidelog_record::BatchHeader;
 use tidelog_types::{Isolation, Offset, SkipReason, TopicIdPartition, UNKNOWN_APPEND_MS};
 use tokio::time::{Instant, timeout_at};
@@ -26,11 +26,11 @@ const MAX_LOOKUPS: usize = 2;
 const LOOKUP_TIME: Duration = Duration::from_millis(500);
 
 impl ReplicaManager {
-    /// Notes that a reader has looked up offsets, or was refused those that are given.
+    /// Notes that a reader may be about to start in these partitions.
     pub(crate) fn expect_starts(
         &self,
         reader: Reader,
-        partitions: impl IntoIterator<Item = (TopicIdPartition, Option<Offset>)>,
+        partitions: impl IntoIterator<Item = (TopicIdPartition, Lookup)>,
     ) {
         let (reader, now) = (Arc::new(reader), self.context.now());
         let mut starts = self.context.starts.lock();

@@ -57,7 +57,7 @@ pub(super) async fn list(session: Session, query: Query) -> Answer {
             "partitions": topic.partitions,
             "size_bytes": figures.size_bytes,
             "records_per_second": tenths(figures.records_per_second),
-            "lag": figures.lag,
+            "lag": figures.known_lag(),
             "last_hour": histories.sum(|history| history.topics.get(at)).outline(),
         })
     });

@@ -206,6 +206,27 @@ fn committing_group_reads_a_young_topic_of_its_pattern_whole() {
 }
 
 #[test]
+fn group_reads_a_topic_that_was_created_during_its_rest_whole() {
+    let mut bench = Bench::with_member();
+    bench.commit(Some((1, 1)), &[("t1", 0, 7)]);
+    bench.stop_member();
+    bench.pass(DAY);
+    let id = bench.young_id();
+    bench.show(level_7(&[("t1", topic_id(1), 3), ("t2", id, 1)]));
+    bench.pass(DAY);
+    let subscription =
+        Subscription::new(BTreeSet::new(), Some("t.".to_owned()), AssignorName::Uniform).unwrap();
+    bench.join(
+        2,
+        Join {
+            subscription,
+            ..join(2)
+        },
+    );
+    assert_eq!(bench.positions_in(id), [New]);
+}
+
+#[test]
 fn upgrade_takes_the_names_from_existing_offsets() {
     let mut bench = Bench::new(&[1]);
     bench.commit(None, &[("t1", 0, 7)]);
@@ -229,9 +250,22 @@ fn classic_group_rebalances_for_a_new_topic_and_drops_stale_commits() {
     assert_eq!(refusal(&bench.commit(Some((1, 1)), &[("t1", 0, 20)])), None);
     bench.classic(1, again(1));
     bench.assign_by_name(2);
-    assert_eq!((bench.positions(2), bench.beat(1, 2)), (vec![New], None));
-    bench.commit(Some((1, 2)), &[("t1", 0, 4)]);
+    assert_eq!(bench.beat(1, 2), Some(ErrorCode::UnknownMemberId));
+    bench.classic(1, new(1));
+    bench.pass(INITIAL_DELAY);
+    bench.assign_by_name(4);
+    assert_eq!((bench.positions(2), bench.beat(1, 4)), (vec![New], None));
+    bench.commit(Some((1, 4)), &[("t1", 0, 4)]);
     assert_eq!(bench.positions(2), [at(4)]);
+}
+
+#[test]
+fn member_loses_its_positions_also_if_the_topic_is_replaced_during_a_rebalance() {
+    let mut bench = Bench::with_classic_member();
+    bench.classic(1, again(1));
+    bench.show(level_7(&[("t1", topic_id(2), 1)]));
+    bench.assign_by_name(2);
+    assert_eq!(bench.beat(1, 2), Some(ErrorCode::UnknownMemberId));
 }
 
 #[test]

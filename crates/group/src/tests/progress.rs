@@ -186,5 +186,28 @@ fn deleted_topic_counts_its_last_known_lag() {
     rounds.image = ClusterImage::default();
     rounds.bench.show(positions::level_7(&[]));
     let deletion = Observation::TopicDeleted(name("t1"), topic_id(1), 30);
-    assert_eq!(rounds.run(0).deletions, [(group_id(), deletion)]);
+    assert_eq!(rounds.run(0).observations, [(group_id(), deletion.clone())]);
+    rounds.bench.observe(&[deletion]);
+    assert_eq!(rounds.progress(0).skipped[SkipReason::TopicDeleted], 30);
+}
+
+#[test]
+fn raised_offset_is_no_passage() {
+    let mut rounds = Rounds::new(&[]);
+    rounds.commit(10);
+    rounds.run(0);
+    rounds.readable = 50..100;
+    rounds.tracker.note_raised(&group_id(), p(1, 0), Offset(50));
+    rounds.run(0);
+    rounds.commit(100);
+    assert_eq!(rounds.run(0).passages, []);
+}
+
+#[test]
+fn owner_of_an_empty_log_begins_there() {
+    let mut rounds = Rounds::new(&[]);
+    assert_eq!(rounds.run(0).observations, []);
+    rounds.commit(10);
+    let began = Observation::Began(p(1, 1), Offset(0));
+    assert_eq!(rounds.run(0).observations, [(group_id(), began)]);
 }

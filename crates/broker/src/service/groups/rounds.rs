@@ -66,6 +66,7 @@ pub struct GroupRounds {
     /// Lets only one caller collect beginnings at a time.
     collecting: tokio::sync::Mutex<()>,
     resumed: Mutex<Vec<(GroupId, TopicIdPartition, Offset)>>,
+    raised: Mutex<Vec<(GroupId, TopicIdPartition, Offset)>>,
     /// The last known start of each log that a group reads.
     log_starts: Mutex<BTreeMap<TopicIdPartition, Offset>>,
     /// The lock lets only one round run at a time.
@@ -91,6 +92,7 @@ impl GroupRounds {
             has_new_beginnings: Notify::new(),
             collecting: tokio::sync::Mutex::default(),
             resumed: Mutex::default(),
+            raised: Mutex::default(),
             log_starts: Mutex::default(),
             past: tokio::sync::Mutex::default(),
         })
@@ -224,6 +226,11 @@ impl GroupRounds {
         if starts.is_empty() || !self.has_positions() {
             return Ok(());
         }
+        {
+            let mut raised = self.raised.lock();
+            let new = starts.iter().take(MAX_RESUMED.saturating_sub(raised.len()));
+            raised.extend(new.map(|&(partition, start)| (group.clone(), partition, start)));
+        }
         let beyond_all = |partition| (partition, Offset::MAX);
         let backlogs = self
             .brokers
@@ -281,6 +288,8 @@ impl GroupRounds {
         self.store_beginnings().await;
         let resumed = std::mem::take(&mut *self.resumed.lock());
         let groups = self.groups.positions(self.now_ms()).await;
+        // Taken after the positions, this has every raise that they show.
+        let raised = std::mem::take(&mut *self.raised.lock());
         let partitions = groups
             .iter()
             .flat_map(GroupPositions::partitions)
@@ -295,6 +304,9 @@ impl GroupRounds {
         let planning = spawn_blocking(move || {
             for (group, partition, offset) in resumed {
                 tracker.note_start(&group, partition, offset);
+            }
+            for (group, partition, start) in raised {
+                tracker.note_raised(&group, partition, start);
             }
             (tracker.undated(&groups, &logs, now_ms), tracker, groups, logs)
         });
@@ -312,23 +324,23 @@ impl GroupRounds {
             let Report {
                 groups: reports,
                 passages,
-                deletions,
+                observations,
             } = report;
             (
                 GroupStats::new(groups, reports, logs, now_ms),
                 tracker,
                 passages,
-                deletions,
+                observations,
             )
         });
-        let (stats, tracker, passages, deletions) = reporting.await.ok()?;
+        let (stats, tracker, passages, observations) = reporting.await.ok()?;
         if self.has_positions() {
-            self.count(passages, deletions).await;
+            self.count(passages, observations).await;
         }
         Some((tracker, stats))
     }
 
-    async fn count(&self, passages: Vec<Passage>, deletions: Vec<(GroupId, Observation)>) {
+    async fn count(&self, passages: Vec<Passage>, observations: Vec<(GroupId, Observation)>) {
         let partitions = passages.iter().map(|passage| passage.partition).collect();
         let (mut jumps, _) = self.brokers.starts(partitions).await;
         jumps.retain(|start| start.jump.is_some());
@@ -337,12 +349,12 @@ impl GroupRounds {
             let found = passage.skips(&jumps);
             skips.entry(passage.group).or_default().extend(found);
         }
-        for (group, deletion) in deletions {
-            skips.entry(group).or_default().push(deletion);
+        for (group, observation) in observations {
+            skips.entry(group).or_default().push(observation);
         }
         let write = |(group, skips): (GroupId, Vec<Observation>)| async move {
             if let Err(error) = self.groups.observe(&group, &skips).await {
-                tracing::warn!(%group, ?skips, %error, "a group has skipped records, which could not be counted");
+                tracing::warn!(%group, ?skips, %error, "a group's skips or beginnings could not be stored");
             }
         };
         futures::stream::iter(skips)

@@ -75,11 +75,13 @@ impl<L: StateLog> GroupService<L> {
     }
 
     /// True if a commit without a member moves the group by an operator's choice. A mirror's copy
-    /// of a group only follows its source.
+    /// of a group only follows its source, and a tool adds metadata to offsets that it has read.
     pub(super) fn is_reset(&self, caller: &Caller, offsets: &[OffsetToCommit]) -> bool {
         let image = self.image();
         let mut topics = offsets.iter().filter_map(|one| image.topic_by_name(&one.topic));
-        resets::is_tool(caller) && topics.all(|topic| topic.configs.mirror().is_none())
+        resets::is_tool(caller)
+            && offsets.iter().all(|one| one.metadata.is_empty())
+            && topics.all(|topic| topic.configs.mirror().is_none())
     }
 
     /// Counts the deleted records that a reset is about to pass under their own reasons. If that

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tidelog_cluster::image::TopicImage;
 use tidelog_fair::{Full, Party};
+use tidelog_group::starts::Lookup;
 use tidelog_record::Record;
 use tidelog_types::limits::{MAX_FETCH_BYTES, MAX_FETCH_WAIT_MS};
 use tidelog_types::mutant::{self, Mutant};
@@ -87,7 +88,7 @@ impl LogService {
                 .iter()
                 .zip(&response.partitions)
                 .filter(|(_, result)| is_out_of_range(result));
-            let refused = refused.filter_map(|(id, _)| id.map(|(id, offset)| (id, Some(offset))));
+            let refused = refused.filter_map(|(id, _)| id.map(|(id, offset)| (id, Lookup::Refused(offset))));
             self.shared.replicas.expect_starts(caller.reader(), refused);
         }
         // The right may have been taken away while the fetch waited.

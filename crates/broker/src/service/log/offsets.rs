@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use tidelog_fair::gather;
+use tidelog_group::starts::Lookup;
 use tidelog_types::{
     ErrorCode, Isolation, LeaderEpoch, Offset, PartitionIndex, ProducerState, Refusal, TopicIdPartition,
 };
@@ -83,17 +84,18 @@ impl LogService {
         }
         if caller.principal != Principal::Broker {
             let (image, queries) = (self.image(), queries.iter().zip(&answers));
-            let found = queries
-                .filter(|(_, answer)| answer.is_ok())
-                .filter_map(|(query, _)| {
-                    let query = query.as_ref().ok()?;
-                    let topic = query
-                        .topic
-                        .find_authorized(&image, caller, Operation::Describe)
-                        .ok()?;
-                    let (topic_id, partition) = (topic.id, query.partition);
-                    Some((TopicIdPartition { topic_id, partition }, None))
-                });
+            let found = queries.filter_map(|(query, answer)| {
+                let (query, answer) = (query.as_ref().ok()?, answer.as_ref().ok()?);
+                let topic = query
+                    .topic
+                    .find_authorized(&image, caller, Operation::Describe)
+                    .ok()?;
+                let (topic_id, partition) = (topic.id, query.partition);
+                Some((
+                    TopicIdPartition { topic_id, partition },
+                    Lookup::Found(answer.offset),
+                ))
+            });
             self.shared
                 .replicas
                 .expect_starts(caller.reader(), found.collect::<Vec<_>>());

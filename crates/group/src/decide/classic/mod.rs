@@ -88,8 +88,7 @@ pub(super) fn follow_topics(context: Context<'_>, id: &GroupId) -> Option<Decisi
         return None;
     }
     let mut change = Change::of(context, id);
-    let mut assigned = group.topic_ids.iter();
-    if assigned.any(|(name, id)| context.topics.get(name).is_some_and(|now| Some(now.id) != *id)) {
+    if group.replaced_topics(context.topics).next().is_some() {
         change.rebalance();
         return Some(change.finish());
     }

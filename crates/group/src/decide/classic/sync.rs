@@ -1,7 +1,7 @@
 //! Handles `SyncGroup`: the leader submits the assignments, and the other members wait to receive
 //! theirs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use tidelog_types::mutant::{self, Mutant};
@@ -10,9 +10,9 @@ use tidelog_types::{ErrorCode, Refusal};
 use super::change::{Change, check_generation, check_member};
 use crate::classic::Phase;
 use crate::command::{ClassicResponse, ClassicSync};
-use crate::errors;
 use crate::ids::{MemberId, RequestId};
 use crate::limits::MAX_CLASSIC_ASSIGNMENT_BYTES;
+use crate::{consumer_protocol, errors};
 
 pub(super) fn take(change: &mut Change<'_>, request: RequestId, sync: &ClassicSync) -> Result<(), Refusal> {
     let (id, member) = (change.id, &sync.member);
@@ -72,6 +72,10 @@ fn distribute(change: &mut Change<'_>, assignments: &BTreeMap<MemberId, Arc<[u8]
         );
         return Err(errors::invalid_request(message).with_advice("use fewer members or partitions"));
     }
+    if remove_stale_members(change) {
+        change.rebalance();
+        return Ok(());
+    }
     let now = change.now();
     let mut waiting = Vec::new();
     for (id, member) in &mut change.group.members {
@@ -89,4 +93,24 @@ fn distribute(change: &mut Change<'_>, assignments: &BTreeMap<MemberId, Arc<[u8]
         change.reply(request, Ok(ClassicResponse::Assigned(assignment)));
     }
     Ok(())
+}
+
+/// Removes the members that had partitions of a topic whose name has passed to another. Cooperative
+/// members, and some eager ones, keep their positions until they lose their membership. They have
+/// committed in their other topics by now. Returns false if there is no such member.
+fn remove_stale_members(change: &mut Change<'_>) -> bool {
+    let (group, topics) = (&change.group, change.context.topics);
+    let replaced: BTreeSet<_> = group.replaced_topics(topics).collect();
+    if replaced.is_empty() {
+        return false;
+    }
+    let stale = group.members.iter().filter(|(_, member)| {
+        let assigned = consumer_protocol::assigned(&member.assignment).unwrap_or_default();
+        assigned.iter().any(|(name, _)| replaced.contains(name))
+    });
+    let stale: Vec<_> = stale.map(|(id, _)| id.clone()).collect();
+    for id in &stale {
+        change.remove(id, &errors::unknown_member(change.id, id));
+    }
+    !stale.is_empty()
 }
