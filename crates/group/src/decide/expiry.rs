@@ -20,7 +20,7 @@ pub(super) fn decide(context: Context<'_>, group: &GroupId) -> Decision {
     let (expired, kept): (Vec<_>, Vec<_>) = state
         .offsets(group)
         .partition(|(_, offset)| offset.committed_ms <= before_ms);
-    let is_eviction = !expired.is_empty() && context.config.offsets_retention.is_none();
+    let is_eviction = state.has_committed(group) && context.config.offsets_retention.is_none();
     let mut records: Vec<_> = expired
         .into_iter()
         .map(|(partition, _)| Record::Offset {
@@ -101,5 +101,15 @@ fn expired_before(context: Context<'_>, group: &GroupId) -> Option<i64> {
             .empty_since_ms
             .is_some_and(|since| since <= before_ms),
     };
-    is_old.then_some(before_ms)
+    // Commits without a member do not end a group's emptiness. An eviction must not take such a
+    // group's quiet partitions, or the name of a topic that was just created again.
+    let is_used = || {
+        let commits = context
+            .state
+            .offsets(group)
+            .map(|(_, offset)| offset.committed_ms);
+        let uses = context.state.topic_uses(group).map(|(_, used)| used.used_ms);
+        commits.chain(uses).any(|used_ms| used_ms > before_ms)
+    };
+    (is_old && (context.config.offsets_retention.is_some() || !is_used())).then_some(before_ms)
 }

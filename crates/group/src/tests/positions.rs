@@ -410,3 +410,25 @@ fn throwaway_groups_give_way_oldest_first_and_only_when_room_is_short() {
     assert!(!exists(&bench, 0) && (8_800..10_000).all(|number| exists(&bench, number)));
     assert_eq!(bench.coordinator.take_evicted()[0].as_str(), "g0");
 }
+
+#[test]
+fn eviction_takes_only_whole_unused_groups_and_names_them() {
+    // This one group takes over four fifths of the room, even without its offsets.
+    let mut bench = Bench::at_level_7(GroupConfig {
+        max_bytes: 4_400,
+        ..GroupConfig::default()
+    });
+    bench.commit(None, &[("t1", 0, 7), ("t1", 1, 8)]);
+    for _ in 0..2 {
+        bench.pass(4 * DAY);
+        bench.commit(None, &[("t1", 0, 9)]);
+    }
+    assert_eq!(bench.positions(1), [at(9), at(8), Unknown], "one is quiet");
+    bench.show(level_7(&[("t1", topic_id(2), 1)]));
+    bench.pass(DAY);
+    assert_eq!(bench.positions(2), [New], "it has no offset left");
+    assert_eq!(bench.coordinator.take_evicted(), []);
+    bench.pass(7 * DAY);
+    assert_eq!(bench.coordinator.committed(), &State::default());
+    assert_eq!(bench.coordinator.take_evicted(), [group_id()]);
+}
