@@ -252,7 +252,8 @@ struct Trail {
     offsets: BTreeMap<PartitionIndex, Offset>,
     /// The gaps below these offsets are counted already.
     raised: BTreeMap<PartitionIndex, Offset>,
-    lag: u64,
+    /// The lag, and the deleted records that no counter has yet.
+    unread: u64,
     advanced: i64,
     advances: Samples,
     ages: Samples,
@@ -357,11 +358,11 @@ impl Tracker {
         }
         let deleted = earlier
             .into_iter()
-            .filter(|((_, id), trail)| trail.lag > 0 && image.topic(*id).is_none());
+            .filter(|((_, id), trail)| trail.unread > 0 && image.topic(*id).is_none());
         report
             .observations
             .extend(deleted.filter_map(|((group, id), trail)| {
-                Some((group, Observation::TopicDeleted(trail.name?, id, trail.lag)))
+                Some((group, Observation::TopicDeleted(trail.name?, id, trail.unread)))
             }));
         let positions = groups.iter().flat_map(GroupPositions::partitions);
         let waiting = positions.filter_map(|one| match logs.get(&one.id) {
@@ -392,10 +393,11 @@ impl Tracker {
                 oldest = Some((appended_ms, timestamp_ms, one));
             }
         }
-        trail.lag = if unknown_partitions > 0 {
-            lag.lag.max(trail.lag)
+        let unread = lag.lag + lag.lost;
+        trail.unread = if unknown_partitions > 0 {
+            unread.max(trail.unread)
         } else {
-            lag.lag
+            unread
         };
         let (time_ms, advance) = trail.advances.add(now_ms, trail.advanced, MINUTE_MS / 2);
         let age_ms = oldest.map_or(0, |(appended_ms, ..)| now_ms - appended_ms);

@@ -211,3 +211,15 @@ fn owner_of_an_empty_log_begins_there() {
     let began = Observation::Began(p(1, 1), Offset(0));
     assert_eq!(rounds.run(0).observations, [(group_id(), began)]);
 }
+
+#[test]
+fn deleted_topic_also_counts_what_was_trimmed_before() {
+    let mut rounds = Rounds::new(&[]);
+    rounds.commit(70);
+    rounds.readable = 90..100;
+    rounds.run(0);
+    rounds.image = ClusterImage::default();
+    rounds.bench.show(positions::level_7(&[]));
+    let deletion = Observation::TopicDeleted(name("t1"), topic_id(1), 30);
+    assert_eq!(rounds.run(0).observations, [(group_id(), deletion)]);
+}
