@@ -48,6 +48,7 @@
 //! - `world`: the state built from the events: sends, replica logs, committed records,
 //!   registrations, the deliveries of queues
 //! - `invariants`: one file per invariant, with histories that it must reject and accept
+//! - [`account`]: G15 in full, for runs that know their clients' beginnings and all deletions
 //! - [`digest`]: a hash of a history, used to compare two runs
 //! - `render`: formats an event as a readable line
 //!
@@ -57,6 +58,7 @@
 //! belongs in `world`. A check must never reject a correct cluster, so it accepts any event that is
 //! ambiguous.
 
+pub mod account;
 pub mod amqp_event;
 pub mod bucket_event;
 pub mod checker;

@@ -1,5 +1,8 @@
 //! G15: once a group has settled, every record of its partitions has been delivered to one of its
 //! members.
+//!
+//! These histories have members that start at the log start, and P33 and P34 judge its rises.
+//! [`crate::account`] checks G15 for the clients' defaults, and for the retention that waits.
 
 use tidelog_types::{Offset, TopicIdPartition};
 

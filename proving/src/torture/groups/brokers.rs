@@ -7,6 +7,7 @@ use anyhow::{Context, Result, ensure};
 use kafka_protocol::messages::MetadataRequest;
 use rustix::process::Signal;
 use tidelog_client::{Admin, Client, NewTopic, OffsetAt, PartitionDescription};
+use tidelog_history::account::Survey;
 use tidelog_tests::clocks::{self, WrongClocks};
 use tidelog_tests::cluster::Cluster;
 use tidelog_tests::kafka::{self, KafkaClient};
@@ -15,7 +16,6 @@ use tidelog_tests::retry::{TIMEOUT, insist};
 use tidelog_tests::wait;
 use tokio::time::{sleep, timeout};
 
-use super::account::Survey;
 use super::sender::id_in;
 
 const BROKERS: u32 = 3;

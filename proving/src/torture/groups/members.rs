@@ -15,6 +15,7 @@ use anyhow::{Context, Result, bail};
 use parking_lot::Mutex;
 use rustix::process::{Pid, Signal, kill_process};
 use tidelog_client::{Client, Consumer, OffsetReset};
+use tidelog_history::account::{Account, Start};
 use tidelog_tests::cluster::Cluster;
 use tidelog_tests::kafka::java::{self, ClassPath};
 use tidelog_tests::kafka::{self, sources};
@@ -26,7 +27,6 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::account::{Account, Start};
 use super::sender::id_in;
 
 /// Pause before a member that has ended is started again.

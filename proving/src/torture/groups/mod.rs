@@ -3,9 +3,8 @@
 //!
 //! A `sender` and the `members` of six libraries use three `brokers`. The run takes one step after
 //! another on this `site`: first a fixed round of known ways to lose records, then steps that a
-//! seed chooses. The `account` collects all violations, so that one does not hide the next.
+//! seed chooses. The account collects all violations, so that one does not hide the next.
 
-mod account;
 mod brokers;
 mod members;
 mod sender;
@@ -16,11 +15,11 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
+use tidelog_history::account::Place;
 use tidelog_tests::retry::TIMEOUT;
 use tidelog_tests::wait;
 use tidelog_types::plural;
 
-use account::Place;
 use brokers::Fault;
 use members::Library;
 use site::{DAY, Site, TOPICS};

@@ -13,14 +13,13 @@ use std::time::Instant;
 use anyhow::{Context, Result, ensure};
 use parking_lot::Mutex;
 use tidelog_client::ConsumedRecord;
+use tidelog_history::account::{Account, Place, RecordId};
 use tidelog_tests::cluster::Cluster;
 use tidelog_tests::retry::TIMEOUT;
 use tidelog_tests::{kafka, python};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 use tokio::time::timeout;
-
-use super::account::{Account, Place, RecordId};
 
 /// Maximum number of records whose results have not been read. The pipes must hold their lines.
 const MAX_PENDING: usize = 300;

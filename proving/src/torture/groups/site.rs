@@ -10,12 +10,12 @@ use futures::future::try_join_all;
 use parking_lot::Mutex;
 use rustix::process::Signal;
 use tidelog_client::{NewPartitions, PartitionIndex, TopicName, TopicPartition};
+use tidelog_history::account::{Account, Place, RecordId};
 use tidelog_tests::retry::{TIMEOUT, insist};
 use tidelog_tests::wait;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use super::account::{Account, Place, RecordId};
 use super::brokers::{Brokers, Fault};
 use super::members::{Group, Library, Programs};
 use super::sender::{Sender, Target};

@@ -170,3 +170,56 @@ fn closed_group_is_owed_nothing_further() {
     send(&mut account, 6..7);
     assert_eq!(account.waiting_count("g"), 0);
 }
+
+#[test]
+fn expiry_excuses_old_records_only_where_no_hold_applies() {
+    let default = |free_percent| Retention::Default { free_percent };
+    let day = WEEK / 7;
+    // Each case has the records' age and the time since the group's last use, in days.
+    for (retention, age, unused, is_excused) in [
+        (Retention::Chosen(day), 2, 0, true),
+        (Retention::Chosen(WEEK), 2, 0, false),
+        (default(90), 40, 36, true),
+        (default(20), 40, 34, false),
+        (default(19), 40, 8, true),
+        (default(10), 40, 6, false),
+        (default(9), 8, 0, true),
+        (default(0), 6, 0, false),
+    ] {
+        let mut account = begun(Start::Latest);
+        account.pass(day * (age - unused));
+        account.touch("g");
+        account.pass(day * unused);
+        assert_eq!(account.unused_for("g"), day * unused);
+        account.expire("t", at(0, 4), retention);
+        let expected = if is_excused { 2 } else { 4 };
+        assert_eq!(
+            account.waiting_count("g"),
+            expected,
+            "{retention:?} {age} {unused}"
+        );
+    }
+}
+
+#[test]
+fn group_of_the_stored_records_is_owed_the_old_ones_too() {
+    let mut account = Account::default();
+    send(&mut account, 0..5);
+    account.pass(HOLD);
+    account.expire("t", at(0, 2), Retention::Chosen(WEEK));
+    account.begin("g", "t", Start::Stored);
+    assert_eq!(account.waiting_count("g"), 3);
+}
+
+#[test]
+fn counters_must_cover_a_jump_unless_its_records_come_later() {
+    let mut account = begun(Start::Latest);
+    account.jump("g", at(0, 3), at(0, 6));
+    deliver(&mut account, 5..6);
+    account.audit_counters("g", 2);
+    assert_eq!(violations(&account), []);
+    account.audit_counters("g", 1);
+    assert_eq!(violations(&account), [(1, Kind::NotCounted, vec![3, 4])]);
+    let sum = "4 acknowledged = 1 delivered + 1 waiting + 0 trimmed + 0 reset + 0 deleted + 2 jumped over";
+    assert!(account.to_string().contains(sum), "{account}");
+}

@@ -1,8 +1,9 @@
-//! The account of each group: acknowledged since its beginning = delivered + waiting + skipped by a
-//! named choice. Any other record is lost.
+//! G15, the account of each group: acknowledged since its beginning = delivered + waiting + skipped
+//! by a named choice or shortage. Any other record is lost.
 //!
-//! This file has no I/O. It learns what the clients report and what the operator chooses. A
-//! [`Survey`] of the brokers can reveal a violation, but never excuses one.
+//! The account learns what the clients report, what the operator chooses, and how full the disks
+//! are. A [`Survey`] of the brokers can reveal a violation, but never excuses one. It belongs to a
+//! topic's name, so a group of several topics needs a name for each.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -13,39 +14,61 @@ use tidelog_types::plural;
 /// A group that starts at the beginning must get the records up to this age. Retention may have
 /// deleted those of seven days.
 const BACKLOG: Duration = Duration::from_hours(6 * 24);
+/// The default retention. Groups that have used a topic within this time hold it most firmly.
+pub const WEEK: Duration = Duration::from_hours(7 * 24);
+/// Time after its last use for which a group holds the default retention.
+pub const HOLD: Duration = Duration::from_hours(35 * 24);
+/// Time by which a coordinator's record of a use may be behind.
+pub const USE_DELAY: Duration = Duration::from_hours(2);
 
 /// The number in a record's value. No two sends of a run have the same.
-pub(super) type RecordId = u64;
+pub type RecordId = u64;
 
 /// The place at which a record was acknowledged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Place {
-    pub(super) partition: u32,
-    pub(super) offset: u64,
+pub struct Place {
+    pub partition: u32,
+    pub offset: u64,
 }
 
 /// The end of the log at which a client starts a new group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Start {
+pub enum Start {
     Earliest,
     Latest,
+    /// Like `Earliest`, in a run that reports each [expiry](Account::expire). All that is stored is
+    /// owed.
+    Stored,
 }
 
-/// An operator's reason for a group to skip records.
+/// The rule by which retention deletes records.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Retention {
+    /// A user has set this `retention.ms`.
+    Chosen(Duration),
+    /// The default, with the free share of the fullest replica's disk.
+    Default { free_percent: u64 },
+}
+
+/// A choice or shortage for which a group skips records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Choice {
     Trim,
     Reset,
     Deletion,
+    Retention,
+    Unused,
+    NoRoom,
+    Jump,
 }
 
 /// The brokers' view of one topic, at a time without sends.
 #[derive(Debug, Default)]
-pub(super) struct Survey {
+pub struct Survey {
     /// The records that a reader finds.
-    pub(super) stored: BTreeSet<RecordId>,
+    pub stored: BTreeSet<RecordId>,
     /// The lag by group and partition. A missing entry counts as 0.
-    pub(super) lags: BTreeMap<(String, u32), u64>,
+    pub lags: BTreeMap<(String, u32), u64>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -54,6 +77,7 @@ enum Kind {
     NotInLag,
     NotDelivered,
     BeforeBeginning,
+    NotCounted,
 }
 
 /// A violation, without its records.
@@ -78,6 +102,8 @@ struct Debt {
 struct Ledger {
     topic: String,
     is_closed: bool,
+    /// The time of the group's last subscription or commit.
+    used: Duration,
     /// The records from before the beginning of a group that starts at the end.
     earlier: BTreeSet<RecordId>,
     /// All records that members got, also unacknowledged ones.
@@ -90,7 +116,7 @@ struct Ledger {
 
 /// The accounts of all groups of a run, and all their violations. It prints as the run's report.
 #[derive(Debug, Default)]
-pub(super) struct Account {
+pub struct Account {
     steps: Vec<String>,
     /// The time that has passed for the brokers.
     now: Duration,
@@ -103,16 +129,16 @@ pub(super) struct Account {
 
 impl Account {
     /// Names the event that happens next. Returns its number.
-    pub(super) fn step(&mut self, text: &str) -> usize {
+    pub fn step(&mut self, text: &str) -> usize {
         self.steps.push(text.to_owned());
         self.steps.len()
     }
 
-    pub(super) fn pass(&mut self, time: Duration) {
+    pub fn pass(&mut self, time: Duration) {
         self.now += time;
     }
 
-    pub(super) fn acknowledge(&mut self, topic: &str, id: RecordId, place: Place) {
+    pub fn acknowledge(&mut self, topic: &str, id: RecordId, place: Place) {
         self.places.insert(id, place);
         self.logs
             .entry(topic.to_owned())
@@ -129,15 +155,16 @@ impl Account {
 
     /// Opens a group's account. Nothing may be sent to the topic until the group's first member has
     /// reported a position in each partition.
-    pub(super) fn begin(&mut self, group: &str, topic: &str, start: Start) {
+    pub fn begin(&mut self, group: &str, topic: &str, start: Start) {
         let mut ledger = Ledger {
             topic: topic.to_owned(),
+            used: self.now,
             ..Ledger::default()
         };
         for (&id, &time) in self.logs.get(topic).into_iter().flatten() {
             if start == Start::Latest {
                 ledger.earlier.insert(id);
-            } else if self.now <= time + BACKLOG {
+            } else if start == Start::Stored || self.now <= time + BACKLOG {
                 ledger.waiting.insert((self.places[&id], id), Debt::default());
             }
         }
@@ -145,11 +172,11 @@ impl Account {
     }
 
     /// Closes the account of a group that has been [drained](Self::drained), and will not return.
-    pub(super) fn close(&mut self, group: &str) {
+    pub fn close(&mut self, group: &str) {
         ledger(&mut self.ledgers, group).is_closed = true;
     }
 
-    pub(super) fn deliver(&mut self, group: &str, id: RecordId) {
+    pub fn deliver(&mut self, group: &str, id: RecordId) {
         let (step, ledger) = (self.steps.len(), ledger(&mut self.ledgers, group));
         ledger.received.insert(id);
         if let Some(&place) = self.places.get(&id)
@@ -162,39 +189,106 @@ impl Account {
                 debt.missed_in.get_or_insert(step);
             }
         }
+        // The next owner goes back if a jump was not committed.
+        if ledger
+            .skipped
+            .get_mut(&Choice::Jump)
+            .is_some_and(|ids| ids.remove(&id))
+        {
+            ledger.delivered.insert(id);
+        }
         if ledger.earlier.remove(&id) {
             note(&mut self.violations, step, group, Kind::BeforeBeginning, id);
         }
     }
 
     /// Records the choice to delete a partition's records before `start`.
-    pub(super) fn trim(&mut self, topic: &str, start: Place) {
+    pub fn trim(&mut self, topic: &str, start: Place) {
         if let Some(log) = self.logs.get_mut(topic) {
             log.retain(|id, _| !self.places[id].precedes(start));
         }
         for (_, ledger) in of_topic(&mut self.ledgers, topic) {
-            ledger.skip(Choice::Trim, |place| place.precedes(start));
+            ledger.skip(Choice::Trim, |place, _| place.precedes(start));
         }
     }
 
     /// Records the choice to move a group's offset in one partition.
-    pub(super) fn reset(&mut self, group: &str, to: Place) {
+    pub fn reset(&mut self, group: &str, to: Place) {
         let ledger = ledger(&mut self.ledgers, group);
-        ledger.skip(Choice::Reset, |place| place.precedes(to));
+        ledger.skip(Choice::Reset, |place, _| place.precedes(to));
         let is_chosen = |place: Place| place.partition == to.partition && place >= to;
         ledger.earlier.retain(|id| !is_chosen(self.places[id]));
     }
 
     /// Records the choice to delete a topic. Its groups go on with the next topic of that name.
-    pub(super) fn delete(&mut self, topic: &str) {
+    pub fn delete(&mut self, topic: &str) {
         self.logs.remove(topic);
         for (_, ledger) in of_topic(&mut self.ledgers, topic) {
-            ledger.skip(Choice::Deletion, |_| true);
+            ledger.skip(Choice::Deletion, |_, _| true);
+        }
+    }
+
+    /// Notes that a member owns a partition of the group's topic, or that a client commits there.
+    pub fn touch(&mut self, group: &str) {
+        ledger(&mut self.ledgers, group).used = self.now;
+    }
+
+    /// Returns the time since a group's last [use](Self::touch) of its topic.
+    pub fn unused_for(&self, group: &str) -> Duration {
+        self.now.saturating_sub(self.ledgers[group].used)
+    }
+
+    /// Notes that retention has deleted a partition's records before `start`. That excuses only old
+    /// records, and only for the groups for which it need not wait.
+    pub fn expire(&mut self, topic: &str, start: Place, retention: Retention) {
+        let Some(log) = self.logs.get_mut(topic) else {
+            return;
+        };
+        let deleted = log.extract_if(.., |id, _| self.places[id].precedes(start));
+        let deleted: BTreeMap<_, _> = deleted.collect();
+        for (_, ledger) in of_topic(&mut self.ledgers, topic) {
+            let unused = self.now.saturating_sub(ledger.used) + USE_DELAY;
+            let needed_percent = if unused > WEEK { 20 } else { 10 };
+            let (choice, kept) = match retention {
+                Retention::Chosen(kept) => (Choice::Retention, kept),
+                Retention::Default { .. } if unused > HOLD => (Choice::Unused, WEEK),
+                Retention::Default { free_percent } if free_percent < needed_percent => {
+                    (Choice::NoRoom, WEEK)
+                }
+                Retention::Default { .. } => continue,
+            };
+            ledger.skip(choice, |_, id| {
+                deleted.get(&id).is_some_and(|time| *time + kept <= self.now)
+            });
+        }
+    }
+
+    /// Notes that a running client found its position deleted, and that its reset policy has taken
+    /// it from there to `to`.
+    pub fn jump(&mut self, group: &str, from: Place, to: Place) {
+        let is_passed = |place: Place, _| place >= from && place.precedes(to);
+        ledger(&mut self.ledgers, group).skip(Choice::Jump, is_passed);
+    }
+
+    /// Checks that the coordinator's counters cover the records that a [drained](Self::drained)
+    /// group has skipped. They may be higher, since they count from the last commit.
+    pub fn audit_counters(&mut self, group: &str, counted: u64) {
+        let skipped = ledger(&mut self.ledgers, group).skipped.values().flatten();
+        if skipped.clone().count() as u64 > counted {
+            for id in skipped {
+                note(
+                    &mut self.violations,
+                    self.steps.len(),
+                    group,
+                    Kind::NotCounted,
+                    *id,
+                );
+            }
         }
     }
 
     /// True if [`Self::audit`] would find no further violation.
-    pub(super) fn agrees(&self, topic: &str, survey: &Survey) -> bool {
+    pub fn agrees(&self, topic: &str, survey: &Survey) -> bool {
         let mut ledgers = self.ledgers.iter().filter(|(_, ledger)| ledger.topic == topic);
         ledgers.all(|(group, ledger)| {
             ledger.waiting.keys().all(|(_, id)| survey.stored.contains(id))
@@ -203,7 +297,7 @@ impl Account {
     }
 
     /// Checks that each waiting record is stored, and that each partition's lag covers them.
-    pub(super) fn audit(&mut self, topic: &str, survey: &Survey) {
+    pub fn audit(&mut self, topic: &str, survey: &Survey) {
         let step = self.steps.len();
         for (group, ledger) in of_topic(&mut self.ledgers, topic) {
             let is_missing = |(_, id): &(Place, RecordId), _: &mut Debt| !survey.stored.contains(id);
@@ -221,7 +315,7 @@ impl Account {
     }
 
     /// Checks that nothing waits, after a fresh member has read to the end of every partition.
-    pub(super) fn drained(&mut self, group: &str) {
+    pub fn drained(&mut self, group: &str) {
         let ledger = ledger(&mut self.ledgers, group);
         for ((_, id), debt) in std::mem::take(&mut ledger.waiting) {
             ledger.lost.insert(id);
@@ -230,15 +324,15 @@ impl Account {
         }
     }
 
-    pub(super) fn has_received(&self, group: &str, id: RecordId) -> bool {
+    pub fn has_received(&self, group: &str, id: RecordId) -> bool {
         self.ledgers[group].received.contains(&id)
     }
 
-    pub(super) fn waiting_count(&self, group: &str) -> usize {
+    pub fn waiting_count(&self, group: &str) -> usize {
         self.ledgers[group].waiting.len()
     }
 
-    pub(super) fn violation_count(&self) -> usize {
+    pub fn violation_count(&self) -> usize {
         self.violations.len()
     }
 
@@ -265,8 +359,8 @@ impl Place {
 }
 
 impl Ledger {
-    fn skip(&mut self, choice: Choice, covers: impl Fn(Place) -> bool) {
-        for ((_, id), _) in self.waiting.extract_if(.., |(place, _), _| covers(*place)) {
+    fn skip(&mut self, choice: Choice, covers: impl Fn(Place, RecordId) -> bool) {
+        for ((_, id), _) in self.waiting.extract_if(.., |(place, id), _| covers(*place, *id)) {
             self.skipped.entry(choice).or_default().insert(id);
         }
     }
@@ -324,6 +418,7 @@ impl fmt::Display for Account {
                 Kind::NotInLag => "unread and missing from the lag",
                 Kind::NotDelivered => "never delivered",
                 Kind::BeforeBeginning => "delivered from before the group's beginning",
+                Kind::NotCounted => "skipped, which is more than the coordinator has counted",
             };
             let (topic, count) = (&self.ledgers[group].topic, plural(ids.len(), "record"));
             writeln!(
@@ -337,13 +432,24 @@ impl fmt::Display for Account {
                 (ledger.delivered.len(), ledger.waiting.len(), ledger.lost.len());
             let skipped = |choice| ledger.skipped.get(&choice).map_or(0, BTreeSet::len);
             let [trim, reset, deletion] = [Choice::Trim, Choice::Reset, Choice::Deletion].map(skipped);
-            writeln!(
+            let all_skipped: usize = ledger.skipped.values().map(BTreeSet::len).sum();
+            write!(
                 f,
                 "{group} at {}: {} acknowledged = {delivered} delivered + {waiting} waiting + \
-                 {trim} trimmed + {reset} reset + {deletion} deleted + {lost} lost",
+                 {trim} trimmed + {reset} reset + {deletion} deleted",
                 ledger.topic,
-                delivered + waiting + trim + reset + deletion + lost
+                delivered + waiting + all_skipped + lost
             )?;
+            let rare = [
+                (Choice::Retention, "expired"),
+                (Choice::Unused, "expired while unused"),
+                (Choice::NoRoom, "expired without room"),
+                (Choice::Jump, "jumped over"),
+            ];
+            for (choice, name) in rare.into_iter().filter(|(choice, _)| skipped(*choice) > 0) {
+                write!(f, " + {} {name}", skipped(choice))?;
+            }
+            writeln!(f, " + {lost} lost")?;
         }
         Ok(())
     }
