@@ -3,6 +3,7 @@
 //! Kafka's clients know a position by topic name, offset and leader epoch. If the new topic's
 //! epochs are higher, they ask where their epoch ends, and are sent to the log start.
 
+use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{LeaderEpoch, TopicId, TopicName};
 
 use crate::change::Change;
@@ -32,6 +33,8 @@ fn above<'a>(image: &ClusterImage, topics: impl Iterator<Item = &'a TopicImage>)
     let partitions = topics.flat_map(|topic| &topic.partitions);
     let epochs = partitions.map(|partition| partition.leader_epoch.next());
     Some(epochs.fold(image.first_epoch, LeaderEpoch::max))
-        .filter(|epoch| image.feature_level >= SEVENTH && *epoch <= LAST)
+        .filter(|epoch| {
+            image.feature_level >= SEVENTH && *epoch <= LAST && !mutant::is_on(Mutant::RestartEpochs)
+        })
         .unwrap_or_default()
 }

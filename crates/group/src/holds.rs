@@ -11,6 +11,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{BrokerId, GroupId, Offset, TopicIdPartition};
 
 use crate::positions::{Position, Positions};
@@ -122,12 +123,17 @@ pub(crate) fn needs(
         let is_live = is_subscribed && is_renewing(group);
         let unused_ms = now_ms.saturating_sub(used_ms.max(committed_ms).unwrap_or(now_ms));
         let within = |ms| {
-            let holds = positions.has_committed && (is_live || unused_ms <= ms);
+            let is_used = is_live || unused_ms <= ms || mutant::is_on(Mutant::HoldForUnusedGroups);
+            let holds = positions.has_committed && is_used && !mutant::is_on(Mutant::IgnoreGroupHolds);
             if holds { offset } else { Offset::MAX }
         };
         Needs {
             recent: within(RECENT_MS),
-            monthly: within(HOLD_MS),
+            monthly: within(if mutant::is_on(Mutant::IgnoreMonthlyGroups) {
+                RECENT_MS
+            } else {
+                HOLD_MS
+            }),
             any: offset,
         }
     };
@@ -192,7 +198,7 @@ pub fn give_way(held: &[Held], disks: &BTreeMap<BrokerId, Disk>) -> BTreeMap<Top
         // The groups that were used last keep their records longest.
         let (weak, firm): (Vec<&&Held>, Vec<_>) = able.partition(|one| one.yields_at == Pressure::Tight);
         for one in weak.into_iter().chain(firm).take(MAX_GIVING_WAY) {
-            if lacking_bytes == 0 {
+            if lacking_bytes == 0 || mutant::is_on(Mutant::HoldWithoutRoom) {
                 break;
             }
             lacking_bytes = lacking_bytes.saturating_sub(one.size_bytes);

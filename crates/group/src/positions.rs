@@ -12,6 +12,7 @@ use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{GroupId, Offset, PartitionIndex, Skipped, TopicId, TopicIdPartition, TopicName};
 
 use crate::consumer_protocol;
@@ -195,7 +196,7 @@ impl<'a> Positions<'a> {
         let older_partitions = match assigned.filter(|_| committed_ms.is_none() && self.topics.has_positions)
         {
             // A pattern finds a new topic only minutes after its first records, or after a rest.
-            Some(_) if self.has_committed && is_young() => 0,
+            Some(_) if self.has_committed && is_young() && !mutant::is_on(Mutant::SkipYoungTopic) => 0,
             Some(count) => count,
             None => self.older_than_group(topic),
         };
@@ -248,9 +249,13 @@ impl<'a> Positions<'a> {
             return count;
         }
         let used = self.topics.name(id).and_then(|name| self.topic_use(name));
-        let count = used
-            .filter(|used| used.topic_id == id)
-            .map_or(0, |used| used.older_partitions);
+        let count = match used.filter(|used| used.topic_id == id) {
+            Some(_) if mutant::is_on(Mutant::GuessLogStart) => 0,
+            Some(used) if used.older_partitions > 0 && mutant::is_on(Mutant::SkipAddedPartition) => u32::MAX,
+            Some(used) => used.older_partitions,
+            None if mutant::is_on(Mutant::SkipRecreatedTopic) => u32::MAX,
+            None => 0,
+        };
         self.latest.set(Some((id, count)));
         count
     }

@@ -12,6 +12,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use tidelog_cluster::{ClusterImage, TopicImage, level};
+use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{
     GroupId, GroupLag, Offset, OldestRecord, PartitionIndex, RetentionRisk, SkipReason, TopicId,
     TopicIdPartition, TopicName, TopicProgress,
@@ -201,7 +202,7 @@ impl Passage {
         jumps.sort_by_key(|(jump, to)| (jump.from, Reverse(*to)));
         let (mut skips, mut next) = (Vec::new(), self.offsets.start);
         for (jump, to) in jumps {
-            if jump.from >= next && to <= self.offsets.end {
+            if jump.from >= next && to <= self.offsets.end && !mutant::is_on(Mutant::ForgetJump) {
                 let stored = jump.log_start.clamp(jump.from, to);
                 let parts = [
                     (jump.reason, stored.distance_from(jump.from)),
@@ -359,11 +360,13 @@ impl Tracker {
         let deleted = earlier
             .into_iter()
             .filter(|((_, id), trail)| trail.unread > 0 && image.topic(*id).is_none());
-        report
-            .observations
-            .extend(deleted.filter_map(|((group, id), trail)| {
-                Some((group, Observation::TopicDeleted(trail.name?, id, trail.unread)))
-            }));
+        report.observations.extend(
+            deleted
+                .filter(|_| !mutant::is_on(Mutant::ForgetDeletedBacklog))
+                .filter_map(|((group, id), trail)| {
+                    Some((group, Observation::TopicDeleted(trail.name?, id, trail.unread)))
+                }),
+        );
         let positions = groups.iter().flat_map(GroupPositions::partitions);
         let waiting = positions.filter_map(|one| match logs.get(&one.id) {
             Some(log) => Some((one.id, one.waiting(log)?)),

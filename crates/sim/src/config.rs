@@ -51,7 +51,20 @@ pub const fn bucket_seed(number: u64) -> u64 {
     }
 }
 
-/// Returns these seeds, with an AMQP run after every fourth, and a bucket's after every second.
+/// The seeds from this one on keep the account of groups over months, without a cluster's faults.
+pub(crate) const FIRST_GROUPS_SEED: u64 = 3_000_000_000;
+
+/// Returns the seed of the groups' run with this number. Such a seed is its own number too.
+pub const fn groups_seed(number: u64) -> u64 {
+    if number < FIRST_GROUPS_SEED {
+        FIRST_GROUPS_SEED + number
+    } else {
+        number
+    }
+}
+
+/// Returns these seeds, with an AMQP run after every fourth, a bucket's after every second, and a
+/// run of groups after each.
 pub fn with_twins(seeds: impl Iterator<Item = u64>) -> impl Iterator<Item = u64> {
     seeds.flat_map(|seed| {
         let has_twin = seed < FIRST_AMQP_SEED && seed.is_multiple_of(4);
@@ -59,6 +72,7 @@ pub fn with_twins(seeds: impl Iterator<Item = u64>) -> impl Iterator<Item = u64>
         std::iter::once(seed)
             .chain(has_twin.then(|| amqp_seed(seed)))
             .chain(has_bucket.then(|| bucket_seed(seed / 2)))
+            .chain((seed < FIRST_AMQP_SEED).then(|| groups_seed(seed)))
     })
 }
 

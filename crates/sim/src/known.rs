@@ -17,7 +17,7 @@ use crate::recorder::FailureKind::Invariant as By;
     clippy::unreadable_literal,
     reason = "seeds are written as the simulation prints and takes them"
 )]
-pub const KNOWN: [(Mutant, u64, FailureKind); 116] = [
+pub const KNOWN: [(Mutant, u64, FailureKind); 136] = [
     (Mutant::AcknowledgeBeforeSync, 0, By(Invariant::P18)),
     (Mutant::CountUnsyncedLeader, 0, By(Invariant::P18)),
     (Mutant::ResumeOldEpoch, 0, By(Invariant::P20)),
@@ -134,6 +134,26 @@ pub const KNOWN: [(Mutant, u64, FailureKind); 116] = [
     (Mutant::KeepErasedHistory, 2000000000, By(Invariant::B5)),
     (Mutant::ExpireAcrossEviction, 2000000006, By(Invariant::P33)),
     (Mutant::ScanAcrossEviction, 2000000000, By(Invariant::P25)),
+    (Mutant::ForgetBeginning, 3000000000, By(Invariant::G15)),
+    (Mutant::GuessLogStart, 3000000000, By(Invariant::G15)),
+    (Mutant::SkipAddedPartition, 3000000000, By(Invariant::G15)),
+    (Mutant::SkipRecreatedTopic, 3000000000, By(Invariant::G15)),
+    (Mutant::SkipYoungTopic, 3000000000, By(Invariant::G15)),
+    (Mutant::KeepGenerationOfOldTopic, 3000000075, By(Invariant::G15)),
+    (Mutant::TakeStaleCommit, 3000000003, By(Invariant::G15)),
+    (Mutant::TakeCommitOfOldEpoch, 3000000018, By(Invariant::G15)),
+    (Mutant::RestartEpochs, 3000000001, By(Invariant::G15)),
+    (Mutant::ExpireUnusedOffsets, 3000000000, By(Invariant::G15)),
+    (Mutant::KeepThrowawayGroups, 3000000002, By(Invariant::G15)),
+    (Mutant::IgnoreGroupHolds, 3000000000, By(Invariant::G15)),
+    (Mutant::IgnoreMonthlyGroups, 3000000000, By(Invariant::G15)),
+    (Mutant::HoldForUnusedGroups, 3000000000, By(Invariant::G15)),
+    (Mutant::HoldWithoutRoom, 3000000003, By(Invariant::G15)),
+    (Mutant::KeepOffsetBelowLogStart, 3000000000, By(Invariant::G15)),
+    (Mutant::ForgetJump, 3000000000, By(Invariant::G15)),
+    (Mutant::ForgetReset, 3000000000, By(Invariant::G15)),
+    (Mutant::ForgetDeletedBacklog, 3000000002, By(Invariant::G15)),
+    (Mutant::KeepStaleMember, 3000000010, By(Invariant::G15)),
 ];
 
 /// Mutants that random simulation runs do not catch. Each is listed with the kind of test that
@@ -241,8 +261,9 @@ pub const ELSEWHERE: [(Mutant, &str, &str); 51] = [
 /// Returns the invariant that is required to catch a mutant, if there is one. This is set for
 /// mutants that violate several invariants, and names the invariant that checks the broken rule
 /// most directly.
-pub const fn own(mutant: Mutant) -> Option<Invariant> {
+pub fn own(mutant: Mutant) -> Option<Invariant> {
     match mutant {
+        _ if OF_GROUPS.contains(&mutant) => Some(Invariant::G15),
         Mutant::AnswerDuplicateEarly => Some(Invariant::P24),
         Mutant::ResumeOldEpoch => Some(Invariant::P20),
         Mutant::ServeBeforeReplayed => Some(Invariant::G12),
@@ -344,6 +365,30 @@ pub const OF_BUCKET: [Mutant; 21] = [
     Mutant::KeepErasedHistory,
     Mutant::ExpireAcrossEviction,
     Mutant::ScanAcrossEviction,
+];
+
+/// The mutants that only a run of groups can catch.
+pub const OF_GROUPS: [Mutant; 20] = [
+    Mutant::ForgetBeginning,
+    Mutant::GuessLogStart,
+    Mutant::SkipAddedPartition,
+    Mutant::SkipRecreatedTopic,
+    Mutant::SkipYoungTopic,
+    Mutant::KeepGenerationOfOldTopic,
+    Mutant::TakeStaleCommit,
+    Mutant::TakeCommitOfOldEpoch,
+    Mutant::RestartEpochs,
+    Mutant::ExpireUnusedOffsets,
+    Mutant::KeepThrowawayGroups,
+    Mutant::IgnoreGroupHolds,
+    Mutant::IgnoreMonthlyGroups,
+    Mutant::HoldForUnusedGroups,
+    Mutant::HoldWithoutRoom,
+    Mutant::KeepOffsetBelowLogStart,
+    Mutant::ForgetJump,
+    Mutant::ForgetReset,
+    Mutant::ForgetDeletedBacklog,
+    Mutant::KeepStaleMember,
 ];
 
 /// True if the run of this seed has what it takes to catch the mutant.

@@ -13,6 +13,7 @@
 //! - `broker`: a broker process, which connects the production state machines to the simulated I/O
 //! - `clients`: producers, readers, group members, and the workers and operator of queues
 //! - `amqp`: a broker's front end for AMQP, with its clients
+//! - `groups`: runs of their own, which keep the account of consumer groups over months
 //! - `config`, `faults`, `world`: a run's configuration, its faults, and the event loop
 //! - [`mod@run`], `backlog`, `settlement`, `leftovers`, `recorder`, `panics`: one run to its
 //!   verdict
@@ -45,11 +46,14 @@
 //!   values.
 //! - **Time**: each process has a clock with an arbitrary origin and up to 1 % drift. Raft timers
 //!   use the true time. Wall clocks agree unless a fault makes one jump. Some topics retain records
-//!   for only seconds. Expiry of offsets and producers is not simulated.
-//! - **Administration**: random runs delete and restore topics, add partitions and upgrade brokers.
-//!   Only scenarios ([`scenario`]) purge a topic, recreate it under the same name, or downgrade a
-//!   broker. Members without a committed offset start at the log start. Topics with clients have
-//!   no unclean elections, and there are no produces with `acks=1` or `acks=0`.
+//!   for only seconds. Expiry of producers is not simulated.
+//! - **Administration**: a cluster's runs delete and restore topics, add partitions and upgrade
+//!   brokers. Only scenarios ([`scenario`]) purge a topic there, recreate it under the same name,
+//!   or downgrade a broker. Members without a committed offset start at the log start. Topics with
+//!   clients have no unclean elections, and there are no produces with `acks=1` or `acks=0`.
+//! - **Groups** also have runs of their own ([`groups_seed`]), with one leader and one coordinator
+//!   that has the latest metadata. These have no network, replication, transactions, compaction,
+//!   patterns, quotas or restored topics, and do not check a group's age or rate.
 //! - **Queues**: every fourth seed has some ([`has_queues`]), and scenarios have none. A dispatcher
 //!   runs on its worker's machine. Records have no headers. No queue is purged, deleted or given a
 //!   new start, and no dead record is discarded by an operator.
@@ -84,6 +88,7 @@ mod config;
 mod context;
 mod disk;
 mod faults;
+mod groups;
 #[cfg(feature = "mutants")]
 pub mod known;
 mod leftovers;
@@ -103,7 +108,8 @@ mod world;
 
 pub use ailment::Ailment;
 pub use config::{
-    amqp_seed, bucket_seed, has_ids, has_moves, has_queues, has_sickness, has_transactions, with_twins,
+    amqp_seed, bucket_seed, groups_seed, has_ids, has_moves, has_queues, has_sickness, has_transactions,
+    with_twins,
 };
 pub use recorder::{FailureKind, Options, RunStats};
 pub use run::{Verdict, Violation, run};

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use clap::Parser;
 use tidelog_sim::report::{Report, describe, run_seeds};
 use tidelog_sim::{
-    Options, amqp_seed, bucket_seed, has_queues, has_sickness, has_transactions, run, with_twins,
+    Options, amqp_seed, bucket_seed, groups_seed, has_queues, has_sickness, has_transactions, run, with_twins,
 };
 
 /// Interval between progress reports.
@@ -46,6 +46,9 @@ struct Arguments {
     /// Run only the bucket's runs with these numbers. Otherwise one follows every second seed
     #[arg(long, conflicts_with_all = ["seed", "amqp"])]
     bucket: bool,
+    /// Run only the groups' runs with these numbers. Otherwise one follows every seed
+    #[arg(long, conflicts_with_all = ["seed", "amqp", "bucket", "queues", "transactions", "sickness"])]
+    groups: bool,
     /// Print every event of the run.
     #[arg(long, requires = "seed")]
     trace: bool,
@@ -126,6 +129,8 @@ fn choose(arguments: &Arguments, seeds: Range<u64>) -> Box<dyn Iterator<Item = u
     let seeds = seeds.filter(|seed| !arguments.sickness || has_sickness(*seed));
     if arguments.amqp {
         Box::new(seeds.map(amqp_seed))
+    } else if arguments.groups {
+        Box::new(seeds.map(groups_seed))
     } else if arguments.queues || arguments.transactions || arguments.bucket {
         let seeds = seeds.map(|seed| if arguments.bucket { bucket_seed(seed) } else { seed });
         Box::new(seeds.filter(|seed| {
@@ -220,10 +225,11 @@ mod mutants {
     use std::ops::Range;
 
     use tidelog_sim::known::{
-        KNOWN, OF_BUCKET, OF_TRANSACTIONS, can_catch, line, needs_amqp, needs_queues, own, simulated, table,
+        KNOWN, OF_BUCKET, OF_GROUPS, OF_TRANSACTIONS, can_catch, line, needs_amqp, needs_queues, own,
+        simulated, table,
     };
     use tidelog_sim::report::run_seeds;
-    use tidelog_sim::{FailureKind, Options, amqp_seed, bucket_seed, run};
+    use tidelog_sim::{FailureKind, Options, amqp_seed, bucket_seed, groups_seed, run};
     use tidelog_types::mutant::{Mutant, switch_here};
 
     use super::Arguments;
@@ -281,6 +287,7 @@ mod mutants {
                 && (!arguments.transactions || OF_TRANSACTIONS.contains(mutant))
                 && (!arguments.amqp || needs_amqp(*mutant))
                 && (!arguments.bucket || OF_BUCKET.contains(mutant))
+                && (!arguments.groups || OF_GROUPS.contains(mutant))
         };
         for mutant in simulated().filter(is_chosen) {
             let seeds = arguments.seeds.clone().unwrap_or(SEEDS);
@@ -307,6 +314,8 @@ mod mutants {
             seeds = amqp_seed(seeds.start)..amqp_seed(seeds.end);
         } else if OF_BUCKET.contains(&mutant) {
             seeds = bucket_seed(seeds.start)..bucket_seed(seeds.end);
+        } else if OF_GROUPS.contains(&mutant) {
+            seeds = groups_seed(seeds.start)..groups_seed(seeds.end);
         }
         while !seeds.is_empty() {
             let chosen = seeds.clone().filter(|seed| can_catch(*seed, mutant));

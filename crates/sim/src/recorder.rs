@@ -224,6 +224,21 @@ pub struct RunStats {
     pub foreign_clusters: u64,
     /// Number of times that R38 stopped a cluster.
     pub bucket_stops: u64,
+    /// Days that passed in the runs of groups.
+    pub days: u64,
+    /// Records that members got in those runs.
+    pub accounted_records: u64,
+    /// Members' beginnings that were found in the leaders' notes.
+    pub beginnings: u64,
+    pub recreated_topics: u64,
+    /// Offsets that were raised to their log start.
+    pub raised_offsets: u64,
+    /// Number of times that a client's position was deleted under it.
+    pub jumps: u64,
+    /// Number of times that the default retention stopped waiting for lack of room.
+    pub expiries_without_room: u64,
+    /// Groups that a full coordinator deleted.
+    pub evicted_groups: u64,
     /// The longest time from healing until every partition had acknowledged a produce, in
     /// milliseconds.
     pub recovery_ms: u64,
@@ -374,6 +389,14 @@ impl RunStats {
             ("bucket: edits after their failure", &mut self.late_edits),
             ("bucket: other clusters in the folder", &mut self.foreign_clusters),
             ("bucket: stops", &mut self.bucket_stops),
+            ("groups: days", &mut self.days),
+            ("groups: records delivered", &mut self.accounted_records),
+            ("groups: beginnings observed", &mut self.beginnings),
+            ("groups: topics created again", &mut self.recreated_topics),
+            ("groups: offsets raised", &mut self.raised_offsets),
+            ("groups: jumps of running clients", &mut self.jumps),
+            ("groups: expiries without room", &mut self.expiries_without_room),
+            ("groups: groups evicted", &mut self.evicted_groups),
         ]
     }
 }

@@ -5,17 +5,17 @@ use std::time::Duration;
 
 use tidelog_history::bucket_event::BucketEvent;
 use tidelog_history::event::{Obligation, QueueEvent};
-use tidelog_history::{EventKind, Invariant};
+use tidelog_history::{Digest, EventKind, Invariant};
 use tidelog_types::{BrokerId, Offset, TopicIdPartition};
 
 use crate::backlog::{Backlog, earn_more_time};
 use crate::broker::Process;
-use crate::config::TopicSpec;
+use crate::config::{FIRST_GROUPS_SEED, TopicSpec};
 use crate::faults::UNMARKED_WITHIN;
-use crate::panics;
 use crate::recorder::{Failure, FailureKind, Options, Recorder, RunStats};
 use crate::store::id_of;
 use crate::world::World;
+use crate::{groups, panics};
 
 /// Time within which every partition must accept writes and reads again after the cluster has
 /// healed (L31).
@@ -64,7 +64,20 @@ pub(crate) type MissedDeadline = (Invariant, String);
 
 /// Runs a seed.
 pub fn run(seed: u64, options: Options) -> Verdict {
+    if seed >= FIRST_GROUPS_SEED {
+        return run_groups(seed, options);
+    }
     run_with(seed, options, World::live)
+}
+
+fn run_groups(seed: u64, options: Options) -> Verdict {
+    let (stats, tail, failure) = groups::run(seed, options);
+    Verdict {
+        seed,
+        stats,
+        digest: Digest::of_value(&options.digest.then_some(&tail)),
+        violation: failure.map(|Failure { broken, what }| Violation { broken, what, tail }),
+    }
 }
 
 /// Builds the simulated world for a seed and calls `live` on it. A panic is reported as the run's
@@ -463,6 +476,19 @@ mod tests {
         for part in [newest, &violation.what, "seed 7: panic", command] {
             assert!(told.contains(part), "{part:?} is not in {told}");
         }
+    }
+
+    #[test]
+    fn seed_of_groups_replays_exactly_and_keeps_its_account() {
+        let options = Options {
+            digest: true,
+            ..Options::default()
+        };
+        let [first, again, other] = [3, 3, 4].map(|number| run(FIRST_GROUPS_SEED + number, options));
+        assert!(first.violation.is_none(), "{}", describe(&first, None));
+        assert!(first.stats.accounted_records > 0 && first.stats.days > 7);
+        assert_eq!((first.digest, first.stats), (again.digest, again.stats));
+        assert_ne!(first.digest, other.digest);
     }
 
     #[test]

@@ -2,7 +2,7 @@
 //! simulation exists to test.
 
 use tidelog_sim::report::{describe, run_seeds};
-use tidelog_sim::{Options, RunStats, amqp_seed, bucket_seed, run, with_twins};
+use tidelog_sim::{Options, RunStats, amqp_seed, bucket_seed, groups_seed, run, with_twins};
 
 /// Number of seeds in a test run. `cargo xtask sim` can run any number.
 const SEEDS: u64 = 200;
@@ -13,7 +13,7 @@ fn invariants_hold_and_coverage_is_reached() {
     if let Some(failed) = &report.failed {
         panic!("{}", describe(failed, None));
     }
-    assert_eq!(report.runs, SEEDS + SEEDS / 4 + SEEDS / 2);
+    assert_eq!(report.runs, 2 * SEEDS + SEEDS / 4 + SEEDS / 2);
     let least = RunStats {
         events: 2_000_000,
         faults: 20 * SEEDS,
@@ -124,6 +124,14 @@ fn invariants_hold_and_coverage_is_reached() {
         late_edits: 80,
         foreign_clusters: 10,
         bucket_stops: 10,
+        days: 6000,
+        accounted_records: 100_000,
+        beginnings: 1000,
+        recreated_topics: 300,
+        raised_offsets: 200,
+        jumps: 40,
+        expiries_without_room: 60,
+        evicted_groups: 1000,
         recovery_ms: 1,
     };
     // Few runs have late edits, so further runs count for that figure alone.
@@ -154,6 +162,7 @@ fn same_seed_gives_identical_history() {
         .chain([128])
         .chain([0, 1].map(amqp_seed))
         .chain([3, 13].map(bucket_seed))
+        .chain([2, 3].map(groups_seed))
     {
         let (first, second) = (run(seed, options), run(seed, options));
         assert_eq!(first.digest, second.digest, "seed {seed}");
@@ -162,7 +171,7 @@ fn same_seed_gives_identical_history() {
     }
     digests.sort_unstable();
     digests.dedup();
-    assert_eq!(digests.len(), 10, "different seeds give different histories");
+    assert_eq!(digests.len(), 12, "different seeds give different histories");
 }
 
 /// This seed leaves its slow workers more records than they finish in one period of Q11.

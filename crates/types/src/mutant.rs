@@ -361,6 +361,46 @@ pub enum Mutant {
     ExpireAcrossEviction,
     /// P25: a scan for producers goes on after an eviction.
     ScanAcrossEviction,
+    /// G15: the offset at which a member began is not stored.
+    ForgetBeginning,
+    /// G15: a partition without a commit has position 0, whatever the clients' policy.
+    GuessLogStart,
+    /// G15: an added partition has no position.
+    SkipAddedPartition,
+    /// G15: a topic that was created again has no positions.
+    SkipRecreatedTopic,
+    /// G15: a young topic that a committing group subscribes to has no positions.
+    SkipYoungTopic,
+    /// G15: a classic group does not rebalance when a name passes to another topic.
+    KeepGenerationOfOldTopic,
+    /// G15: a commit from before a topic was created again counts for the new topic.
+    TakeStaleCommit,
+    /// G15: a commit counts although its leader epoch is that of an earlier topic.
+    TakeCommitOfOldEpoch,
+    /// G15: the leader epochs of a new topic begin at 0.
+    RestartEpochs,
+    /// G15: offsets expire after a week, although there is room.
+    ExpireUnusedOffsets,
+    /// G15: unused groups stay although their coordinator is full.
+    KeepThrowawayGroups,
+    /// G15: the default retention waits for no group.
+    IgnoreGroupHolds,
+    /// G15: the default retention waits only for the groups of the last week.
+    IgnoreMonthlyGroups,
+    /// G15: the default retention waits for groups that have stopped using the topic.
+    HoldForUnusedGroups,
+    /// G15: groups hold their records although the disk is full.
+    HoldWithoutRoom,
+    /// G15: an offset below the log start is not raised, and its gap is not counted.
+    KeepOffsetBelowLogStart,
+    /// G15: the records that a running member jumps over are not counted.
+    ForgetJump,
+    /// G15: the records that a reset passes are not counted.
+    ForgetReset,
+    /// G15: the unread records of a deleted topic are not counted.
+    ForgetDeletedBacklog,
+    /// G15: a member stays in its group with positions from before a topic was created again.
+    KeepStaleMember,
 }
 
 /// True if this mutant is enabled for the current thread.
@@ -407,7 +447,7 @@ mod switched {
 
     impl Mutant {
         /// All defined mutants.
-        pub const ALL: [Self; 167] = [
+        pub const ALL: [Self; 187] = [
             Self::AcknowledgeBeforeSync,
             Self::CountUnsyncedLeader,
             Self::ResumeOldEpoch,
@@ -575,6 +615,26 @@ mod switched {
             Self::KeepErasedHistory,
             Self::ExpireAcrossEviction,
             Self::ScanAcrossEviction,
+            Self::ForgetBeginning,
+            Self::GuessLogStart,
+            Self::SkipAddedPartition,
+            Self::SkipRecreatedTopic,
+            Self::SkipYoungTopic,
+            Self::KeepGenerationOfOldTopic,
+            Self::TakeStaleCommit,
+            Self::TakeCommitOfOldEpoch,
+            Self::RestartEpochs,
+            Self::ExpireUnusedOffsets,
+            Self::KeepThrowawayGroups,
+            Self::IgnoreGroupHolds,
+            Self::IgnoreMonthlyGroups,
+            Self::HoldForUnusedGroups,
+            Self::HoldWithoutRoom,
+            Self::KeepOffsetBelowLogStart,
+            Self::ForgetJump,
+            Self::ForgetReset,
+            Self::ForgetDeletedBacklog,
+            Self::KeepStaleMember,
         ];
 
         /// Returns the mutant's command-line name. Every name has the prefix `mutant:`, so
@@ -748,6 +808,26 @@ mod switched {
                 Self::KeepErasedHistory => "mutant:keep-erased-history",
                 Self::ExpireAcrossEviction => "mutant:expire-across-eviction",
                 Self::ScanAcrossEviction => "mutant:scan-across-eviction",
+                Self::ForgetBeginning => "mutant:forget-beginning",
+                Self::GuessLogStart => "mutant:guess-log-start",
+                Self::SkipAddedPartition => "mutant:skip-added-partition",
+                Self::SkipRecreatedTopic => "mutant:skip-recreated-topic",
+                Self::SkipYoungTopic => "mutant:skip-young-topic",
+                Self::KeepGenerationOfOldTopic => "mutant:keep-generation-of-old-topic",
+                Self::TakeStaleCommit => "mutant:take-stale-commit",
+                Self::TakeCommitOfOldEpoch => "mutant:take-commit-of-old-epoch",
+                Self::RestartEpochs => "mutant:restart-epochs",
+                Self::ExpireUnusedOffsets => "mutant:expire-unused-offsets",
+                Self::KeepThrowawayGroups => "mutant:keep-throwaway-groups",
+                Self::IgnoreGroupHolds => "mutant:ignore-group-holds",
+                Self::IgnoreMonthlyGroups => "mutant:ignore-monthly-groups",
+                Self::HoldForUnusedGroups => "mutant:hold-for-unused-groups",
+                Self::HoldWithoutRoom => "mutant:hold-without-room",
+                Self::KeepOffsetBelowLogStart => "mutant:keep-offset-below-log-start",
+                Self::ForgetJump => "mutant:forget-jump",
+                Self::ForgetReset => "mutant:forget-reset",
+                Self::ForgetDeletedBacklog => "mutant:forget-deleted-backlog",
+                Self::KeepStaleMember => "mutant:keep-stale-member",
             }
         }
 

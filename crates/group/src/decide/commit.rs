@@ -135,7 +135,10 @@ pub(super) fn reset(
         _ => None,
     });
     for (partition, to) in set.collect::<BTreeMap<_, _>>() {
-        let from = positions.of(partition).offset().filter(|from| *from < to);
+        let from = positions
+            .of(partition)
+            .offset()
+            .filter(|from| *from < to && !mutant::is_on(Mutant::ForgetReset));
         let name = context.topics.name(partition.topic_id);
         if let Some((from, name)) = from.zip(name).filter(|_| context.topics.has_positions) {
             uses.skip(name, SkipReason::Reset, to.distance_from(from));
@@ -152,6 +155,7 @@ fn is_stale(context: Context<'_>, group: &GroupId, wanted: &OffsetToCommit) -> b
         return false;
     };
     let classic = context.classic.with_members(group);
+    let classic = classic.filter(|_| !mutant::is_on(Mutant::TakeStaleCommit));
     let assigned = classic.and_then(|classic| classic.topic_ids.get(&wanted.topic));
     // Some clients send the epoch 0 for none, so an old epoch counts only just after the change.
     let has_old_epoch = || {
@@ -160,7 +164,7 @@ fn is_stale(context: Context<'_>, group: &GroupId, wanted: &OffsetToCommit) -> b
         wanted
             .leader_epoch
             .zip(first)
-            .is_some_and(|(epoch, first)| epoch < first)
+            .is_some_and(|(epoch, first)| epoch < first && !mutant::is_on(Mutant::TakeCommitOfOldEpoch))
             && topics.is_young(TopicIdPartition { topic_id, partition }, context.now.wall_ms)
             && state
                 .topic_use(group, &wanted.topic)

@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use tidelog_types::GroupId;
+use tidelog_types::mutant::{self, Mutant};
 
 use super::Context;
 use crate::command::Decision;
@@ -82,7 +83,9 @@ pub(crate) fn is_crowded(context: Context<'_>, group: &GroupId) -> bool {
 
 fn retention(context: Context<'_>, group: &GroupId) -> Option<Duration> {
     context.config.offsets_retention.or_else(|| {
-        (!context.state.has_committed(group) || is_crowded(context, group)).then_some(EVICTABLE_AFTER)
+        let needs_room = is_crowded(context, group) && !mutant::is_on(Mutant::KeepThrowawayGroups);
+        let is_kept = context.state.has_committed(group) && !mutant::is_on(Mutant::ExpireUnusedOffsets);
+        (!is_kept || needs_room).then_some(EVICTABLE_AFTER)
     })
 }
 

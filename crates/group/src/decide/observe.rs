@@ -1,5 +1,6 @@
 //! Stores what the partitions' leaders have seen of a group.
 
+use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{GroupId, Offset, SkipReason, TopicIdPartition};
 
 use super::Context;
@@ -83,7 +84,7 @@ fn began(
         None => positions.of(partition) == Position::Unknown,
     };
     // It has no leader epoch, because sarama would repeat that in all its commits.
-    is_wanted.then(|| CommittedOffset {
+    (is_wanted && !mutant::is_on(Mutant::ForgetBeginning)).then(|| CommittedOffset {
         offset,
         is_observed: true,
         committed_ms: context.now.wall_ms,
@@ -100,6 +101,9 @@ fn raised(
     (partition, start): (TopicIdPartition, Offset),
     reason: SkipReason,
 ) -> Option<CommittedOffset> {
+    if mutant::is_on(Mutant::KeepOffsetBelowLogStart) {
+        return None;
+    }
     let offset = positions.of(partition).offset();
     let offset = offset.filter(|offset| *offset < start && positions.has_committed)?;
     uses.skip(

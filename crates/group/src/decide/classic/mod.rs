@@ -29,6 +29,7 @@ mod sync;
 use std::sync::Arc;
 
 use tidelog_types::GroupId;
+use tidelog_types::mutant::{self, Mutant};
 
 use self::change::Change;
 use super::Context;
@@ -84,7 +85,7 @@ pub(super) fn rebalance(context: Context<'_>, id: &GroupId) -> Decision {
 /// up their positions in the old one. Returns `None` if there is nothing to do.
 pub(super) fn follow_topics(context: Context<'_>, id: &GroupId) -> Option<Decision> {
     let group = context.classic.with_members(id)?;
-    if group.phase != Phase::Stable {
+    if group.phase != Phase::Stable || mutant::is_on(Mutant::KeepGenerationOfOldTopic) {
         return None;
     }
     let mut change = Change::of(context, id);

@@ -101,7 +101,7 @@ fn distribute(change: &mut Change<'_>, assignments: &BTreeMap<MemberId, Arc<[u8]
 fn remove_stale_members(change: &mut Change<'_>) -> bool {
     let (group, topics) = (&change.group, change.context.topics);
     let replaced: BTreeSet<_> = group.replaced_topics(topics).collect();
-    if replaced.is_empty() {
+    if replaced.is_empty() || mutant::is_on(Mutant::KeepStaleMember) {
         return false;
     }
     let stale = group.members.iter().filter(|(_, member)| {
