@@ -23,6 +23,8 @@ const DAY_MS: i64 = 24 * 60 * 60 * 1000;
 pub const RECENT_MS: i64 = 7 * DAY_MS;
 /// Time after a use for which a group holds at all, in milliseconds. It covers monthly jobs.
 pub const HOLD_MS: i64 = 35 * DAY_MS;
+/// Time in which a store frees the space of deleted records, in milliseconds.
+const RECLAIM_MS: i64 = 60_000;
 /// Maximum number of partitions that give way for one disk in one round.
 const MAX_GIVING_WAY: usize = 1000;
 
@@ -176,6 +178,35 @@ pub struct Held {
     /// True if its records can move to the bucket. Evictions keep such a disk at a fifth free.
     pub is_evictable: bool,
     pub is_near_quota: bool,
+}
+
+/// Keeps further partitions from giving way while the space of the last ones comes back.
+#[derive(Debug, Default)]
+pub struct Pause {
+    until_ms: i64,
+    free_bytes: BTreeMap<BrokerId, u64>,
+}
+
+impl Pause {
+    /// `now_ms` is on a monotonic clock.
+    pub fn begin(disks: &BTreeMap<BrokerId, Disk>, now_ms: i64) -> Self {
+        Self {
+            until_ms: now_ms + RECLAIM_MS,
+            free_bytes: disks
+                .iter()
+                .map(|(broker, disk)| (*broker, disk.free_bytes))
+                .collect(),
+        }
+    }
+
+    /// A pause ends early once a disk has lost another hundredth, so it stops no producer.
+    pub fn lasts(&self, disks: &BTreeMap<BrokerId, Disk>, now_ms: i64) -> bool {
+        let holds_up = |(broker, disk): (&BrokerId, &Disk)| {
+            let before = self.free_bytes.get(broker);
+            before.is_some_and(|before| disk.free_bytes + disk.total_bytes / 100 >= *before)
+        };
+        now_ms < self.until_ms && disks.iter().all(holds_up)
+    }
 }
 
 /// Chooses the partitions whose holds give way now, the largest first.

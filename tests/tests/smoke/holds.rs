@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use tidelog_client::Client;
 use tidelog_tests::clocks::WrongClocks;
 use tidelog_tests::cluster::{Cluster, READY};
-use tidelog_tests::program::Program;
+use tidelog_tests::program::{Program, refused};
 use tidelog_tests::small_disk::SmallDisk;
 use tidelog_tests::wait;
 
@@ -134,6 +134,8 @@ async fn health_warns_and_then_a_hold_gives_way_to_a_filling_disk() -> Result<()
     site.go_to_day(8).await?;
     site.until_health_says("billing").await?;
     site.until_figure("orders", "lost", json!(0)).await?;
+    let longer = ["topic", "alter", "orders", "--config", "retention.ms=170h"];
+    refused(&site.program.run(&longer)?, 1, &["group billing has not read"])?;
 
     disk.fill(55 * MIB)?;
     site.until_empty("orders").await?;

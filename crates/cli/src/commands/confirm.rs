@@ -14,7 +14,7 @@ use crate::exit::{Exit, Failure};
 pub(crate) struct ConfirmFlag {
     /// Do not ask for confirmation; there is never a prompt without a terminal
     #[arg(short, long)]
-    yes: bool,
+    pub(crate) yes: bool,
 }
 
 /// True if [`ask`] prompts. A question that takes work to phrase is skipped otherwise.

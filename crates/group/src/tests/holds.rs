@@ -64,3 +64,20 @@ fn standalone_consumer_holds_its_partitions_and_a_later_topic() {
     bench.show(level_7(&[("t1", topic_id(2), 1)]));
     assert_eq!(needs(&bench, p(2, 0)), [0; 3]);
 }
+
+#[test]
+fn no_more_gives_way_for_a_minute_unless_the_disk_goes_on_filling() {
+    use crate::holds::{Disk, Pause};
+    let disks = |free_bytes| {
+        let disk = Disk {
+            total_bytes: 1000,
+            free_bytes,
+            is_short: true,
+        };
+        [(tidelog_types::BrokerId::new(1).unwrap(), disk)].into()
+    };
+    let pause = Pause::begin(&disks(90), 0);
+    let lasts = [(90, 59_000), (80, 1), (79, 1), (90, 60_000)];
+    let lasts = lasts.map(|(free_bytes, now_ms)| pause.lasts(&disks(free_bytes), now_ms));
+    assert_eq!(lasts, [true, true, false, false]);
+}

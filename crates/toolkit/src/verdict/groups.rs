@@ -136,7 +136,7 @@ fn lost(group: &GroupLoad, topic: &TopicLag, now_ms: i64) -> Option<HealthFindin
         FindingKind::GroupLostRecords,
         format!("Group {id} has missed records"),
         &effect,
-        "increase the topic's retention or the disks, or consume faster. Delete the group if it is not used",
+        "consume faster, enlarge the disks, or raise a retention that you have set. Delete the group if it is not used",
     ))
 }
 

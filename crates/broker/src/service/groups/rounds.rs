@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use tidelog_cluster::level::SEVENTH;
 use tidelog_group::Observation;
 use tidelog_group::beginnings::Beginnings;
-use tidelog_group::holds::give_way;
+use tidelog_group::holds::{Pause, give_way};
 use tidelog_group::progress::{GroupPositions, Log, Logs, Passage, Report, Tracker};
 use tidelog_group::starts::Reader;
 use tidelog_metadata::Metadata;
@@ -117,16 +117,16 @@ impl GroupRounds {
             }
         };
         let room = async {
-            let mut ticks = ticks::every(ROOM_INTERVAL);
+            let (mut ticks, mut pause) = (ticks::every(ROOM_INTERVAL), Pause::default());
             loop {
                 ticks.tick().await;
-                self.make_room(&authorizer).await;
+                self.make_room(&authorizer, &mut pause).await;
             }
         };
         tokio::join!(rounds, beginnings, room);
     }
 
-    async fn make_room(&self, authorizer: &Authorizer) {
+    async fn make_room(&self, authorizer: &Authorizer, pause: &mut Pause) {
         let image = self.metadata.image();
         let held = self
             .replicas
@@ -134,7 +134,15 @@ impl GroupRounds {
         let brokers = held.iter().flat_map(|one| one.replicas.iter().copied());
         let live = brokers.filter(|broker| image.is_unfenced(*broker)).collect();
         let disks = self.brokers.disks(live).await;
-        self.replicas.press(give_way(&held, &disks));
+        let now_ms = self.started.elapsed().as_millis() as i64;
+        if pause.lasts(&disks, now_ms) {
+            return;
+        }
+        let pressed = give_way(&held, &disks);
+        if !pressed.is_empty() {
+            *pause = Pause::begin(&disks, now_ms);
+        }
+        self.replicas.press(pressed);
     }
 
     pub(super) fn now_ms(&self) -> i64 {
