@@ -25,6 +25,8 @@ const EXCEPTIONS: &[(&str, &str)] = &[
     ("crates/broker-grpc/src/log/fetch.rs", "Semaphore"),
     // It belongs to one stream.
     ("crates/broker-grpc/src/queues/stream.rs", "Semaphore"),
+    // A round serves all groups of its broker, and only one runs at a time.
+    ("crates/broker/src/service/groups/rounds.rs", "spawn_blocking"),
     // A login has no user yet, and new connections are free. So its checks are limited by address.
     ("crates/broker/src/service/login/passwords.rs", "Semaphore"),
     ("crates/broker/src/service/login/passwords.rs", "spawn_blocking"),

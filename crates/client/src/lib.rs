@@ -122,7 +122,7 @@ pub use tidelog_types::{
     SchemaReference, SchemaSettings, SchemaValidation, SchemaVersion, Subject,
 };
 
-pub use tidelog_types::{OldestRecord, RetentionRisk, SkipReason, Skipped, TopicProgress};
+pub use tidelog_types::{OldestRecord, RetentionRisk, SkipCounts, SkipReason, TopicProgress};
 
 pub use acks::Acks;
 pub use admin::Admin;

@@ -20,7 +20,7 @@ const MAX_AWAITED: usize = 200_000;
 const SETTLING: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
-struct Awaited {
+struct Expectation {
     reader: Arc<Reader>,
     since: Duration,
     stored: Option<Offset>,
@@ -28,7 +28,7 @@ struct Awaited {
 
 /// The beginnings that one broker awaits. Times are on its monotonic clock.
 #[derive(Debug, Default)]
-pub struct Beginnings(BTreeMap<(GroupId, TopicIdPartition), Awaited>);
+pub struct Beginnings(BTreeMap<(GroupId, TopicIdPartition), Expectation>);
 
 impl Beginnings {
     /// Notes that the owner of a partition got no offset for it.
@@ -44,7 +44,7 @@ impl Beginnings {
             let (_, &mut last_dropped, _) = times.select_nth_unstable(MAX_AWAITED / 4);
             self.0.retain(|_, awaited| awaited.since > last_dropped);
         }
-        let awaited = Awaited {
+        let awaited = Expectation {
             reader: Arc::clone(reader),
             since: now,
             stored: None,

@@ -170,7 +170,7 @@ impl Disk {
 
 /// A partition in which groups hold records that are past their retention.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Held {
+pub struct HeldLog {
     pub partition: TopicIdPartition,
     pub replicas: Vec<BrokerId>,
     pub size_bytes: u64,
@@ -210,7 +210,7 @@ impl Pause {
 }
 
 /// Chooses the partitions whose holds give way now, the largest first.
-pub fn give_way(held: &[Held], disks: &BTreeMap<BrokerId, Disk>) -> BTreeMap<TopicIdPartition, Pressure> {
+pub fn give_way(held: &[HeldLog], disks: &BTreeMap<BrokerId, Disk>) -> BTreeMap<TopicIdPartition, Pressure> {
     let mut largest: Vec<_> = held.iter().collect();
     largest.sort_by_key(|one| Reverse(one.size_bytes));
     let near_quota = largest.iter().filter(|one| one.is_near_quota);
@@ -219,7 +219,7 @@ pub fn give_way(held: &[Held], disks: &BTreeMap<BrokerId, Disk>) -> BTreeMap<Top
         .map(|one| (one.partition, Pressure::Short))
         .collect();
     for (broker, disk) in disks {
-        let fills = |one: &&&Held| one.replicas.contains(broker) && (disk.is_short || !one.is_evictable);
+        let fills = |one: &&&HeldLog| one.replicas.contains(broker) && (disk.is_short || !one.is_evictable);
         let held_bytes = largest.iter().filter(fills).map(|one| one.size_bytes).sum();
         let (pressure, mut lacking_bytes) = disk.pressure(held_bytes);
         let able = largest
@@ -227,7 +227,7 @@ pub fn give_way(held: &[Held], disks: &BTreeMap<BrokerId, Disk>) -> BTreeMap<Top
             .filter(fills)
             .filter(|one| one.yields_at <= pressure);
         // The groups that were used last keep their records longest.
-        let (weak, firm): (Vec<&&Held>, Vec<_>) = able.partition(|one| one.yields_at == Pressure::Tight);
+        let (weak, firm): (Vec<&&HeldLog>, Vec<_>) = able.partition(|one| one.yields_at == Pressure::Tight);
         for one in weak.into_iter().chain(firm).take(MAX_GIVING_WAY) {
             if lacking_bytes == 0 || mutant::is_on(Mutant::HoldWithoutRoom) {
                 break;
@@ -247,8 +247,8 @@ mod tests {
 
     const GIB: u64 = 1 << 30;
 
-    fn held(index: u32, gib: u64, yields_at: Pressure) -> Held {
-        Held {
+    fn held(index: u32, gib: u64, yields_at: Pressure) -> HeldLog {
+        HeldLog {
             partition: p(1, index),
             replicas: [1, 2].into_iter().filter_map(BrokerId::new).collect(),
             size_bytes: gib * GIB,
@@ -259,7 +259,7 @@ mod tests {
     }
 
     /// Returns the partitions that give way for a disk of 1,000 GiB.
-    fn chosen(held: &[Held], broker: u32, free_gib: u64) -> Vec<(u32, Pressure)> {
+    fn chosen(held: &[HeldLog], broker: u32, free_gib: u64) -> Vec<(u32, Pressure)> {
         let disk = Disk {
             total_bytes: 1000 * GIB,
             free_bytes: free_gib * GIB,
@@ -291,11 +291,11 @@ mod tests {
 
     #[test]
     fn small_or_evictable_logs_give_way_only_near_the_reserve() {
-        let small = Held {
+        let small = HeldLog {
             size_bytes: 1 << 20,
             ..held(0, 0, Pressure::Tight)
         };
-        let evictable = Held {
+        let evictable = HeldLog {
             is_evictable: true,
             ..held(0, 300, Pressure::Tight)
         };
@@ -307,7 +307,7 @@ mod tests {
 
     #[test]
     fn holds_give_way_near_a_quota_whatever_the_disks() {
-        let all = [Held {
+        let all = [HeldLog {
             is_near_quota: true,
             ..held(0, 1, Pressure::Short)
         }];

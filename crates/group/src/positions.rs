@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use tidelog_types::mutant::{self, Mutant};
-use tidelog_types::{GroupId, Offset, PartitionIndex, Skipped, TopicId, TopicIdPartition, TopicName};
+use tidelog_types::{GroupId, Offset, PartitionIndex, SkipCounts, TopicId, TopicIdPartition, TopicName};
 
 use crate::consumer_protocol;
 use crate::ids::MemberId;
@@ -206,7 +206,7 @@ impl<'a> Positions<'a> {
             is_subscribed: assigned.is_some(),
             has_committed: self.has_committed,
             used_ms: committed_ms.filter(|_| assigned.is_none()).unwrap_or(self.now_ms),
-            skipped: Skipped::default(),
+            skipped: SkipCounts::default(),
             lost_ms: None,
             deleted: None,
         }

@@ -161,7 +161,7 @@ pub type Logs = BTreeMap<TopicIdPartition, Log>;
 
 /// The first record from some offset on that a reader would get.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Waiting {
+pub enum FirstRecord {
     /// Only markers and aborted or undecided records follow.
     Nothing,
     Record {
@@ -225,7 +225,8 @@ pub struct Report {
     /// For each group, one entry for each of its topics.
     pub groups: Vec<Vec<TopicReport>>,
     pub passages: Vec<Passage>,
-    /// Evident beginnings, and the unread records of the topics that were deleted since the last round.
+    /// Evident beginnings, and the unread records of the topics that were deleted since the last
+    /// round.
     pub observations: Vec<(GroupId, Observation)>,
 }
 
@@ -265,7 +266,7 @@ struct Trail {
 pub struct Tracker {
     trails: BTreeMap<(GroupId, TopicId), Trail>,
     /// The leaders' answers, each with the log's end at its time.
-    dates: BTreeMap<(TopicIdPartition, Offset), (Waiting, Offset)>,
+    dates: BTreeMap<(TopicIdPartition, Offset), (FirstRecord, Offset)>,
 }
 
 impl Tracker {
@@ -318,13 +319,13 @@ impl Tracker {
     }
 
     /// Takes a leader's answer for one of [`Self::undated`].
-    pub fn dated(&mut self, position: (TopicIdPartition, Offset), waiting: Waiting, log: &Log) {
+    pub fn dated(&mut self, position: (TopicIdPartition, Offset), waiting: FirstRecord, log: &Log) {
         self.dates.insert(position, (waiting, log.readable.end));
     }
 
-    fn date(&self, partition: TopicIdPartition, offset: Offset, log: &Log) -> Option<Waiting> {
+    fn date(&self, partition: TopicIdPartition, offset: Offset, log: &Log) -> Option<FirstRecord> {
         let &(waiting, end) = self.dates.get(&(partition, offset))?;
-        (waiting != Waiting::Nothing || end == log.readable.end).then_some(waiting)
+        (waiting != FirstRecord::Nothing || end == log.readable.end).then_some(waiting)
     }
 
     /// Ends a round. It must have all of the broker's groups, since it forgets the others.
@@ -387,7 +388,7 @@ impl Tracker {
             };
             lag += one.lag(log);
             let date = one.waiting(log).and_then(|offset| self.date(one.id, offset, log));
-            if let Some(Waiting::Record {
+            if let Some(FirstRecord::Record {
                 appended_ms,
                 timestamp_ms,
             }) = date

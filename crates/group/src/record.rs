@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidelog_types::{
-    GroupId, LeaderEpoch, Offset, ProducerId, Skipped, TopicId, TopicIdPartition, TopicName,
+    GroupId, LeaderEpoch, Offset, ProducerId, SkipCounts, TopicId, TopicIdPartition, TopicName,
     TransactionNumber, UserName,
 };
 
@@ -305,7 +305,7 @@ pub struct TopicUse {
     pub has_committed: bool,
     /// The last commit or subscription. It may be up to two hours behind.
     pub used_ms: i64,
-    pub skipped: Skipped,
+    pub skipped: SkipCounts,
     /// The last skip that no user had asked for.
     pub lost_ms: Option<i64>,
     /// The last deleted topic whose unread records were counted, and their number.

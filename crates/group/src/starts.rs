@@ -2,8 +2,9 @@
 //!
 //! A client without a position looks up an offset, and fetches from it. The lookup alone proves
 //! nothing, since sarama always asks for both ends. Nor does the next fetch, since a running
-//! neighbour may have the same client id and host. So a *start* is a reader's fetch of an offset that
-//! it has looked up, or of the log start after OFFSET_OUT_OF_RANGE. Coordinators collect the notes.
+//! neighbour may have the same client id and host. So a *start* is a reader's fetch of an offset
+//! that it has looked up, or of the log start after OFFSET_OUT_OF_RANGE. Coordinators collect the
+//! notes.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,8 +20,8 @@ pub const NOTE_TIME: Duration = Duration::from_mins(10);
 pub const JUMP_TIME: Duration = Duration::from_hours(35 * 24);
 /// Maximum number of pairs of a reader and a partition.
 const MAX_ENTRIES: usize = 100_000;
-/// Maximum number of starts of one pair, and of its lookups. Several groups may share a client id and
-/// a host. The lowest offset always stays, because a group that lost it would skip records.
+/// Maximum number of starts of one pair, and of its lookups. Several groups may share a client id
+/// and a host. The lowest offset always stays, because a group that lost it would skip records.
 const MAX_STARTS: usize = 8;
 
 /// The identity that links a client's requests to a coordinator with those to a leader.
@@ -72,9 +73,9 @@ pub enum Lookup {
 }
 
 #[derive(Debug, Default)]
-struct Awaited {
+struct Expectation {
     last: Duration,
-    /// Oldest first.
+    /// The offsets that were looked up and not fetched yet, oldest first.
     found: Vec<Offset>,
     refused: Option<Offset>,
 }
@@ -90,7 +91,7 @@ fn push_bounded<T>(list: &mut Vec<T>, new: T, offset: impl Fn(&T) -> Offset) {
 
 #[derive(Debug, Default)]
 struct Notes {
-    awaited: BTreeMap<TopicIdPartition, Awaited>,
+    awaited: BTreeMap<TopicIdPartition, Expectation>,
     started: BTreeMap<TopicIdPartition, Entry>,
 }
 

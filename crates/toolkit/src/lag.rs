@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::StreamExt;
 use serde::Serialize;
 use tidelog_client::{
-    Admin, GroupLoad, OffsetAt, PartitionOffset, Skipped, TopicLag, TopicPartition, WholeGroup,
+    Admin, GroupLoad, OffsetAt, PartitionOffset, SkipCounts, TopicLag, TopicPartition, WholeGroup,
 };
 use tidelog_types::GroupLag;
 
@@ -136,7 +136,7 @@ pub fn known_lag_of(group: &GroupLoad) -> Option<u64> {
 }
 
 /// Lists the counts with their reasons, such as `40 (trim), 2 (reset)`.
-pub fn skips_text(skipped: &Skipped) -> Option<String> {
+pub fn skips_text(skipped: &SkipCounts) -> Option<String> {
     let counts = skipped
         .counts()
         .map(|(reason, count)| format!("{count} ({})", reason.name()));

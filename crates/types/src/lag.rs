@@ -2,7 +2,7 @@
 
 use std::ops::{AddAssign, Range};
 
-use crate::skips::Skipped;
+use crate::skips::SkipCounts;
 
 /// A group's lag in one partition, or the sum over several.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -54,7 +54,7 @@ pub struct TopicProgress {
     /// The rate of committed records over the last minute. `None` until it has been measured.
     pub records_per_minute: Option<u64>,
     /// The records that the group has missed.
-    pub skipped: Skipped,
+    pub skipped: SkipCounts,
     /// The last time at which the group missed records that no user had given up.
     pub lost_ms: Option<i64>,
     /// True if the group runs, and its oldest record is over 15 minutes old and gets no younger.

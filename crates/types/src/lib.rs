@@ -25,7 +25,7 @@
 //! - [`operation`], [`AclHost`]: the operations and hosts in access rules
 //! - [`Network`]: the unit of limits per client address
 //! - [`HindranceKind`]: the reasons why a queue is held up
-//! - [`GroupLag`], [`TopicProgress`], [`Skipped`]: a consumer group's lag, progress and losses
+//! - [`GroupLag`], [`TopicProgress`], [`SkipCounts`]: a consumer group's lag, progress and losses
 //! - [`lease`]: the time for which a group's member may hand out records
 //! - [`message_id()`]: the id by which a record counts as a duplicate
 //! - [`limits`]: limits shared by several crates
@@ -113,7 +113,7 @@ pub use schema::{
     Compatibility, CompatibilityPolicy, RecordPart, SchemaFormat, SchemaId, SchemaMode, SchemaReference,
     SchemaSettings, SchemaValidation, SchemaVersion, Subject,
 };
-pub use skips::{SkipReason, Skipped};
+pub use skips::{SkipCounts, SkipReason};
 pub use topic_id_check::check_topic_id;
 pub use transaction::{Abort, Isolation, Marker, ProducerIdentity, TransactionOutcome, TransactionTrace};
 pub use trouble::{Trouble, TroubleKind};

@@ -25,7 +25,7 @@ pub enum SkipReason {
 }
 
 impl SkipReason {
-    /// All reasons.
+    /// Every reason, in the order in which counts are shown.
     pub const ALL: [Self; 8] = [
         Self::Retention,
         Self::Trim,
@@ -65,9 +65,9 @@ impl SkipReason {
 
 /// The offsets that a group has skipped in a topic, by reason. Transactions' markers count too.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Skipped([u64; SkipReason::ALL.len()]);
+pub struct SkipCounts([u64; SkipReason::ALL.len()]);
 
-impl Skipped {
+impl SkipCounts {
     /// Returns the counts that are not 0.
     pub fn counts(&self) -> impl Iterator<Item = (SkipReason, u64)> + use<> {
         let all = SkipReason::ALL.into_iter().zip(self.0);
@@ -88,7 +88,7 @@ impl Skipped {
     }
 }
 
-impl FromIterator<(String, u64)> for Skipped {
+impl FromIterator<(String, u64)> for SkipCounts {
     fn from_iter<I: IntoIterator<Item = (String, u64)>>(counts: I) -> Self {
         let mut skipped = Self::default();
         for (name, count) in counts {
@@ -98,7 +98,7 @@ impl FromIterator<(String, u64)> for Skipped {
     }
 }
 
-impl Index<SkipReason> for Skipped {
+impl Index<SkipReason> for SkipCounts {
     type Output = u64;
 
     fn index(&self, reason: SkipReason) -> &u64 {
@@ -106,7 +106,7 @@ impl Index<SkipReason> for Skipped {
     }
 }
 
-impl IndexMut<SkipReason> for Skipped {
+impl IndexMut<SkipReason> for SkipCounts {
     fn index_mut(&mut self, reason: SkipReason) -> &mut u64 {
         &mut self.0[reason as usize]
     }
@@ -118,13 +118,16 @@ mod tests {
 
     #[test]
     fn counts_survive_their_names_and_new_names_are_unknown() {
-        let mut skipped = Skipped::default();
+        let mut skipped = SkipCounts::default();
         for (reason, count) in SkipReason::ALL.into_iter().zip(1..) {
             skipped.add(reason, count);
         }
         let mut named: Vec<_> = skipped.by_name();
-        assert_eq!(named.iter().cloned().collect::<Skipped>(), skipped);
+        assert_eq!(named.iter().cloned().collect::<SkipCounts>(), skipped);
         named.push(("newer".to_owned(), 100));
-        assert_eq!(named.into_iter().collect::<Skipped>()[SkipReason::Unknown], 108);
+        assert_eq!(
+            named.into_iter().collect::<SkipCounts>()[SkipReason::Unknown],
+            108
+        );
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use tidelog_fair::Party;
-use tidelog_group::progress::Waiting;
+use tidelog_group::progress::FirstRecord;
 use tidelog_group::starts::{Lookup, Reader, Start};
 use tidelog_record::BatchHeader;
 use tidelog_types::{Isolation, Offset, SkipReason, TopicIdPartition, UNKNOWN_APPEND_MS};
@@ -68,7 +68,7 @@ impl ReplicaManager {
     pub(crate) async fn backlogs(
         &self,
         positions: Vec<(TopicIdPartition, Offset)>,
-    ) -> Vec<(SkipReason, Option<Waiting>)> {
+    ) -> Vec<(SkipReason, Option<FirstRecord>)> {
         let deadline = Instant::now() + LOOKUP_TIME;
         let look_up = |(id, from)| async move {
             let Some(partition) = self.partition(id) else {
@@ -92,7 +92,7 @@ impl ReplicaManager {
 impl Partition {
     /// Dates the first record from `from` on that a committed reader gets. The bucket is not read:
     /// an evicted record is at least as old as the first one on the disk.
-    async fn first_waiting(&self, from: Offset) -> Option<Waiting> {
+    async fn first_waiting(&self, from: Offset) -> Option<FirstRecord> {
         let (local_start, until) = {
             let state = self.state.lock();
             self.check(&state).ok()?;
@@ -105,11 +105,11 @@ impl Partition {
         let (mut next, is_local) = (from.max(local_start), from >= local_start);
         for _ in 0..MAX_PASSED {
             if next >= until {
-                return is_local.then_some(Waiting::Nothing);
+                return is_local.then_some(FirstRecord::Nothing);
             }
             let read = self.read_committed(&Party::Brokers, next, until, 1).await.ok()?;
             let Some(first) = read.batches.first() else {
-                return is_local.then_some(Waiting::Nothing);
+                return is_local.then_some(FirstRecord::Nothing);
             };
             let header = BatchHeader::read(first).ok()?;
             if header.record_count > 0 && !header.attributes.is_control() {
@@ -119,7 +119,7 @@ impl Partition {
                     .append_ms
                     .filter(|ms| *ms < UNKNOWN_APPEND_MS)
                     .or(timestamp_ms);
-                return Some(Waiting::Record {
+                return Some(FirstRecord::Record {
                     appended_ms: appended_ms
                         .unwrap_or(i64::MAX)
                         .min(self.context.hooks.clock().stamp_ms()),

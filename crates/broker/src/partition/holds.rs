@@ -42,7 +42,8 @@ pub(crate) struct RetentionHolds {
     pub(super) answers: Mutex<Holds>,
     /// The leaderships of topics that have lost a queue that held them.
     bereft: Mutex<BTreeMap<TopicIdPartition, Wait>>,
-    /// The partitions in which groups hold records below this offset, and the pressure that ends it.
+    /// The partitions in which groups hold records below this offset, and the pressure that ends
+    /// it.
     pub(super) held: Mutex<BTreeMap<TopicIdPartition, (Offset, Pressure)>>,
     /// The partitions whose groups must give way now.
     pub(super) pressed: Mutex<BTreeMap<TopicIdPartition, Pressure>>,

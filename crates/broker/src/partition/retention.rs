@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use tidelog_archive::tier::{Change, DiskState};
 use tidelog_cluster::image::{ClusterImage, TopicImage};
-use tidelog_group::holds::{Disk, Held, Needs, Pressure};
+use tidelog_group::holds::{Disk, HeldLog, Needs, Pressure};
 use tidelog_replica::Progress;
 use tidelog_replica::retention::{
     ExpiredRange, INTERVALS_PER_CHECK, Moment, NextCheck, Plan, Policy, Reason, plan_with_hold,
@@ -175,7 +175,11 @@ impl ReplicaManager {
 
     /// Returns the partitions led here in which groups hold records that are past their retention.
     /// `is_near_quota` is asked about their owners.
-    pub(crate) fn held(&self, image: &ClusterImage, is_near_quota: impl Fn(&UserName) -> bool) -> Vec<Held> {
+    pub(crate) fn held(
+        &self,
+        image: &ClusterImage,
+        is_near_quota: impl Fn(&UserName) -> bool,
+    ) -> Vec<HeldLog> {
         let mut held = self.context.retention.holds.held.lock();
         held.retain(|id, _| {
             image
@@ -188,7 +192,7 @@ impl ReplicaManager {
             .collect();
         drop(held);
         let describe = |(partition, yields_at): (TopicIdPartition, Pressure)| {
-            Some(Held {
+            Some(HeldLog {
                 partition,
                 replicas: image.partition(partition)?.replicas.clone(),
                 size_bytes: self.partition(partition)?.size_bytes(),

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use tidelog_cluster::ids::BrokerIncarnation;
 use tidelog_group::holds::{Disk, Needs};
-use tidelog_group::progress::Waiting;
+use tidelog_group::progress::FirstRecord;
 use tidelog_group::starts::Start;
 use tidelog_record::{HeaderRef, NewRecord};
 use tidelog_share::dispatch::Coverage;
@@ -72,7 +72,7 @@ pub(super) enum Answer {
 }
 
 /// The reason why a log's start last rose, and the first waiting record if the leader could look.
-pub(crate) type Backlog = (SkipReason, Option<Waiting>);
+pub(crate) type Backlog = (SkipReason, Option<FirstRecord>);
 
 /// The size of each user's topics at one broker. Only users with a quota are counted.
 pub(crate) type UserBytes = BTreeMap<UserName, u64>;

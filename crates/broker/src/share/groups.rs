@@ -34,8 +34,8 @@ impl Brokers {
         timeout(GROUP_TIMEOUT, asking).await == Ok(Some(Answer::HasGroup(true)))
     }
 
-    /// True if a consumer group has an offset in this topic, or subscribes to it. Fails unless every
-    /// group coordinator answers.
+    /// True if a consumer group has an offset in this topic, or subscribes to it. Fails unless
+    /// every group coordinator answers.
     pub(crate) async fn has_reader(&self, topic: TopicId) -> Result<bool, Refusal> {
         let partitions = (0..CONSUMER_OFFSETS_PARTITIONS).map(PartitionIndex);
         let asking = join_all(partitions.map(|index| self.ask(index, Call::HasReader(index, topic))));

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use tidelog_types::{GroupId, PartitionIndex, TopicId, TopicName};
 
+use super::uses::tombstones_of_positions;
 use super::{Context, commit};
 use crate::command::{CommitFailure, Decision, Effect, Reply};
 use crate::errors;
@@ -125,21 +126,6 @@ fn read_topics(context: Context<'_>, id: &GroupId, group: &Group) -> Option<BTre
         read.extend(known.map(|topic| topic.id));
     }
     Some(read)
-}
-
-/// Returns the records that delete a group's offsets and its uses of topics.
-pub(super) fn tombstones_of_positions(state: &State, group: &GroupId) -> Vec<Record> {
-    let offsets = state.offsets(group).map(|(partition, _)| Record::Offset {
-        group: group.clone(),
-        partition: *partition,
-        value: None,
-    });
-    let uses = state.topic_uses(group).map(|(topic, _)| Record::Topic {
-        group: group.clone(),
-        topic: topic.clone(),
-        value: None,
-    });
-    offsets.chain(uses).collect()
 }
 
 /// Returns the records that delete an empty group. The group's own tombstone comes last, so that

@@ -13,6 +13,7 @@ use crate::command::Decision;
 use crate::limits::{EVICTABLE_AFTER, USE_RENEWAL_MS};
 use crate::positions::Positions;
 use crate::record::{Record, TopicUse};
+use crate::state::State;
 
 /// Brings the records up to date with the group's assignment and commits.
 pub(super) fn renew(context: Context<'_>, group: &GroupId) -> Decision {
@@ -29,7 +30,7 @@ pub(super) fn renew(context: Context<'_>, group: &GroupId) -> Decision {
         renewed(context, &positions)
     } else {
         // A consumer that never commits starts where it chooses each time, and holds nothing.
-        super::admin::tombstones_of_positions(context.state, group)
+        tombstones_of_positions(context.state, group)
     };
     Decision {
         records,
@@ -142,4 +143,19 @@ impl<'a> Uses<'a> {
         }
         records
     }
+}
+
+/// Returns the records that delete a group's offsets and its uses of topics.
+pub(super) fn tombstones_of_positions(state: &State, group: &GroupId) -> Vec<Record> {
+    let offsets = state.offsets(group).map(|(partition, _)| Record::Offset {
+        group: group.clone(),
+        partition: *partition,
+        value: None,
+    });
+    let uses = state.topic_uses(group).map(|(topic, _)| Record::Topic {
+        group: group.clone(),
+        topic: topic.clone(),
+        value: None,
+    });
+    offsets.chain(uses).collect()
 }

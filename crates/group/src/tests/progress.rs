@@ -8,7 +8,7 @@ use tidelog_types::{RetentionRisk, SkipReason, TopicProgress};
 
 use super::positions::DAY;
 use super::*;
-use crate::progress::{Log, Logs, Report, Tracker, Waiting};
+use crate::progress::{FirstRecord, Log, Logs, Report, Tracker};
 use crate::starts::tests::reader;
 use crate::starts::{Jump, Start};
 
@@ -67,7 +67,7 @@ impl Rounds {
         let logs: Logs = [(p(1, 0), log(&self.readable)), (p(1, 1), log(&(0..0)))].into();
         let groups = self.bench.coordinator.positions_after(None, usize::MAX, now_ms);
         for position in self.tracker.undated(&groups, &logs, now_ms) {
-            let record = Waiting::Record {
+            let record = FirstRecord::Record {
                 appended_ms: self.first_append_ms + MINUTE_MS * position.1.0 as i64,
                 timestamp_ms: None,
             };

@@ -9,7 +9,7 @@ use tidelog_cluster::command::{
 use tidelog_cluster::configs::RETENTION_MS;
 use tidelog_cluster::{BrokerIncarnation, ClusterImage, Command, FeatureLevel, MetadataIndex, decide};
 use tidelog_coordinator::Now;
-use tidelog_group::holds::{Disk, Held, Needs, Pressure, give_way};
+use tidelog_group::holds::{Disk, HeldLog, Needs, Pressure, give_way};
 use tidelog_group::progress::{self, Logs, waits_for_groups};
 use tidelog_group::starts::Starts;
 use tidelog_history::account::{RecordId, Retention, WEEK};
@@ -53,7 +53,7 @@ impl Log {
         self.records.len() as u64 * RECORD_BYTES
     }
 
-    /// Answers OffsetForLeaderEpoch.
+    /// Returns the offset at which an epoch ends, as OffsetForLeaderEpoch does.
     pub(super) fn end_of(&self, epoch: LeaderEpoch) -> Offset {
         EpochCache::new(self.epochs.clone(), self.start)
             .end_of(epoch, self.end())
@@ -257,7 +257,7 @@ impl Leaders {
     /// Makes groups give way where room is short, and checks each log's retention.
     pub(super) fn expire(&mut self, needs: impl Fn(TopicIdPartition) -> Needs) -> Vec<Expiry> {
         let held = self.logs.iter().filter_map(|(id, log)| {
-            Some(Held {
+            Some(HeldLog {
                 partition: *id,
                 replicas: vec![BROKER],
                 size_bytes: log.size_bytes(),

@@ -3,8 +3,8 @@ use std::sync::Arc;
 
 use tidelog_cluster::ClusterImage;
 use tidelog_group::TopicUse;
-use tidelog_group::progress::{Log, PartitionPosition, Tracker, Waiting};
-use tidelog_types::{Offset, PartitionIndex, SkipReason, Skipped, TopicId, TopicIdPartition};
+use tidelog_group::progress::{FirstRecord, Log, PartitionPosition, Tracker};
+use tidelog_types::{Offset, PartitionIndex, SkipCounts, SkipReason, TopicId, TopicIdPartition};
 
 use super::*;
 
@@ -18,7 +18,7 @@ fn id(index: usize) -> TopicIdPartition {
 }
 
 fn group(name: &str, members: usize, positions: &[Position]) -> GroupPositions {
-    let mut skipped = Skipped::default();
+    let mut skipped = SkipCounts::default();
     skipped.add(SkipReason::NoRoom, 7);
     let partitions = positions
         .iter()
@@ -61,7 +61,7 @@ fn stats(groups: Vec<GroupPositions>, logs: &[Range<u64>]) -> GroupStats {
     };
     let (logs, mut tracker): (Logs, _) = (logs.iter().enumerate().map(log).collect(), Tracker::default());
     for position in tracker.undated(&groups, &logs, NOW_MS) {
-        let record = Waiting::Record {
+        let record = FirstRecord::Record {
             appended_ms: NOW_MS - 90_000,
             timestamp_ms: None,
         };

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use tidelog_group::holds::{Disk, Needs};
-use tidelog_group::progress::Waiting;
+use tidelog_group::progress::FirstRecord;
 use tidelog_group::starts::{Jump, Reader, Start};
 use tidelog_proto::internal::v1 as peer;
 use tidelog_types::{Offset, PartitionIndex, SkipReason, TopicIdPartition};
@@ -78,7 +78,7 @@ pub(super) fn start_from(start: peer::ShareStart) -> Option<Start> {
 
 pub(super) fn backlog_to((reason, waiting): Backlog) -> peer::ShareWaiting {
     let (appended_ms, timestamp_ms) = match waiting {
-        Some(Waiting::Record {
+        Some(FirstRecord::Record {
             appended_ms,
             timestamp_ms,
         }) => (Some(appended_ms), timestamp_ms),
@@ -93,11 +93,11 @@ pub(super) fn backlog_to((reason, waiting): Backlog) -> peer::ShareWaiting {
 }
 
 pub(super) fn backlog_from(answer: peer::ShareWaiting) -> Backlog {
-    let record = answer.appended_ms.map(|appended_ms| Waiting::Record {
+    let record = answer.appended_ms.map(|appended_ms| FirstRecord::Record {
         appended_ms,
         timestamp_ms: answer.timestamp_ms,
     });
-    let waiting = answer.is_known.then(|| record.unwrap_or(Waiting::Nothing));
+    let waiting = answer.is_known.then(|| record.unwrap_or(FirstRecord::Nothing));
     (SkipReason::named(&answer.reason), waiting)
 }
 

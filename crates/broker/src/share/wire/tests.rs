@@ -2,7 +2,7 @@ use std::time::Duration;
 
 use tidelog_cluster::queue::Filter;
 use tidelog_group::holds::{Disk, Needs};
-use tidelog_group::progress::Waiting;
+use tidelog_group::progress::FirstRecord;
 use tidelog_group::starts::{Jump, Reader, Start};
 use tidelog_share::command::{Acknowledgement, Acquire, AcquiredRange, Credit, DeadAction, Handout, Outcome};
 use tidelog_share::peek::{Peek, PeekPage, States};
@@ -340,11 +340,11 @@ fn answers_round_trip() {
             reason: SkipReason::Trim,
         }),
     };
-    let record = Waiting::Record {
+    let record = FirstRecord::Record {
         appended_ms: 1,
         timestamp_ms: Some(2),
     };
-    let backlogs = [None, Some(Waiting::Nothing), Some(record)];
+    let backlogs = [None, Some(FirstRecord::Nothing), Some(record)];
     let others = [
         Answer::GroupNeeds(vec![PartitionIndex(4)], vec![needs]),
         Answer::Starts(vec![start]),
