@@ -264,7 +264,7 @@ pub const ROWS: &[Row] = &[
         topics: 1,
         partitions: 100,
         end: End::Nothing,
-        covers: "session_ms heartbeat_ms offsets_retention_ms",
+        covers: "session_ms heartbeat_ms offsets_retention_ms service/groups/rounds.rs",
         ..LOGS
     },
     Row {

@@ -64,8 +64,8 @@ const FIGURES: [Figure; 9] = [
     ),
     (
         "last_loss_timestamp_seconds",
-        "Time at which a consumer group last skipped records of a topic that no user had given up",
-        |report, _| report.progress.lost_ms.map(seconds),
+        "Time at which a consumer group last skipped records of a topic that no user had given up, or 0",
+        |report, _| Some(seconds(report.progress.lost_ms.unwrap_or(0))),
     ),
     (
         "stuck",
