@@ -88,7 +88,14 @@ pub(crate) fn sim(args: &SimArgs) -> Result<()> {
         (Some(seeds), _) => vec!["--seeds".to_owned(), seeds.clone()],
         (None, Some(seed)) => vec!["--seed".to_owned(), seed.to_string()],
         // These bring their own seeds.
-        (None, None) if args.rest.iter().any(|word| word == "--known-mutants") => Vec::new(),
+        (None, None)
+            if args
+                .rest
+                .iter()
+                .any(|word| word == "--known-mutants" || word.starts_with("--seed")) =>
+        {
+            Vec::new()
+        }
         (None, None) => vec!["--seeds".to_owned(), SEEDS.to_owned()],
     };
     words.extend(args.rest.clone());

@@ -16,6 +16,7 @@ use tidelog_types::{ErrorCode, Refusal};
 use crate::connection_members::{ConnectionMembers, MemberKey};
 use crate::convert::text;
 use crate::fetch_session::NumberedSession;
+use crate::kept_positions::KeptPositions;
 use crate::lists::Lists;
 use crate::overtaking::RefusedBatches;
 use crate::refused_requests::RefusedRequests;
@@ -51,6 +52,7 @@ pub(crate) struct Connection {
     /// A later connection to this broker has a higher number.
     pub(crate) number: u64,
     pub(crate) members: ConnectionMembers,
+    pub(crate) kept_positions: KeptPositions,
     pub(crate) fetch_session: tokio::sync::Mutex<Option<NumberedSession>>,
     pub(crate) share_sessions: tokio::sync::Mutex<HashMap<MemberKey, ShareSession>>,
     /// Batches that were refused immediately, when the broker tried to append them.

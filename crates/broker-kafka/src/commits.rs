@@ -59,6 +59,7 @@ pub(crate) async fn wait(
 
 /// Queues the commit at its coordinator, in parts if it is large.
 async fn queue(call: &Call, request: &OffsetCommitRequest) -> Result<(GroupId, Vec<PendingCommit>), Refusal> {
+    call.connection.kept_positions.check()?;
     let group = group_id(&request.group_id)?;
     let member = member(&request.member_id, request.generation_id_or_member_epoch)?;
     let instance = instance_id(request.group_instance_id.as_ref())?;

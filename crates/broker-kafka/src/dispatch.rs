@@ -223,6 +223,7 @@ where
 
 async fn api_versions(call: Call, request: ApiVersionsRequest) -> ApiVersionsResponse {
     let software = request.client_software_name.as_str();
+    call.connection.kept_positions.note_software(software);
     let shows_coordinator_error = !software.is_empty() && software != SARAMA;
     call.connection
         .shows_coordinator_error

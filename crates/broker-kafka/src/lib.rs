@@ -51,6 +51,7 @@ mod frames;
 mod front_end;
 mod group_admin;
 mod groups;
+mod kept_positions;
 mod lists;
 mod members;
 mod moves;

@@ -68,6 +68,7 @@ pub(crate) async fn join(call: Call, request: JoinGroupRequest) -> JoinGroupResp
             .with_protocol_name(Some(StrBytes::default()))
             .with_member_id(member)
     };
+    call.connection.kept_positions.note_join();
     match join_one(&call, &request).await {
         Ok(ClassicResponse::MemberIdRequired(member)) => {
             refused(ErrorCode::MemberIdRequired, text(member.as_str()))
@@ -136,7 +137,10 @@ fn joined(generation: &ClassicGeneration) -> JoinGroupResponse {
 }
 
 pub(crate) async fn sync(call: Call, request: SyncGroupRequest) -> SyncGroupResponse {
-    match sync_one(&call, &request).await {
+    let synced = sync_one(&call, &request).await;
+    let error = synced.as_ref().err().map(|error| error.code);
+    call.connection.kept_positions.note_sync(error);
+    match synced {
         Ok(answer) => answer,
         // Clients treat COORDINATOR_LOAD_IN_PROGRESS as fatal in SyncGroup. Return
         // REBALANCE_IN_PROGRESS instead, which makes them rejoin.
@@ -186,6 +190,7 @@ pub(crate) async fn heartbeat(call: Call, request: HeartbeatRequest) -> Heartbea
 }
 
 async fn heartbeat_one(call: &Call, request: &HeartbeatRequest) -> Result<(), Refusal> {
+    call.connection.kept_positions.check()?;
     let group = group_id(&request.group_id)?;
     let beat = ClassicRequest::Heartbeat {
         member: known_member(&request.member_id)?,

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{GroupId, Offset, TopicIdPartition};
 
 use crate::starts::{NOTE_TIME, Reader, Start};
@@ -16,8 +17,8 @@ use crate::starts::{NOTE_TIME, Reader, Start};
 /// Maximum number of beginnings that are awaited. The oldest give way.
 const MAX_AWAITED: usize = 200_000;
 /// Time for which a lower note still replaces a stored one. The first may have been that of another
-/// group's member with the same client id.
-const SETTLING: Duration = Duration::from_secs(10);
+/// reader with the same client id.
+pub(crate) const SETTLING: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 struct Expectation {
@@ -64,8 +65,7 @@ impl Beginnings {
         self.0.keys().map(|(_, partition)| *partition).collect()
     }
 
-    /// Returns each group's new beginnings among the notes, which have arrived just `now`. The
-    /// lowest note of the reader wins, since that skips nothing. Its host counts if it can.
+    /// Returns each group's new beginnings among the notes, which have arrived just `now`.
     pub fn find(
         &mut self,
         starts: &[Start],
@@ -86,8 +86,7 @@ impl Beginnings {
             let key = (*partition, reader.user.clone(), Arc::clone(&reader.client_id));
             let own = by_client.get(&key).into_iter().flatten();
             let later = own.filter(|start| awaited.since + start.age <= now);
-            let best = later.min_by_key(|start| (start.reader.host != reader.host, start.offset));
-            let offset = best.map(|start| start.offset);
+            let offset = beginning(group, &reader.host, later.copied().collect());
             let new = offset.filter(|offset| awaited.stored.is_none_or(|stored| *offset < stored));
             if let Some(offset) = new {
                 found.entry(group.clone()).or_default().push((*partition, offset));
@@ -108,21 +107,35 @@ impl Beginnings {
     }
 }
 
+/// Chooses among the later starts of a member's user and client id, from its host if there are any.
+/// A start outside all turns shows that one within a turn may have been a stranger's. The lowest
+/// then wins, since that skips nothing.
+fn beginning(group: &GroupId, host: &str, mut starts: Vec<&Start>) -> Option<Offset> {
+    if starts.iter().any(|start| start.reader.host == host) {
+        starts.retain(|start| start.reader.host == host);
+    }
+    if starts.iter().all(|start| start.turn.is_some()) && !mutant::is_on(Mutant::IgnoreTurns) {
+        starts.retain(|start| start.turn.as_ref() == Some(group));
+    }
+    starts.iter().map(|start| start.offset).min()
+}
+
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
     use crate::starts::tests::reader;
     use crate::tests::{group_id, p};
 
     const SECOND: Duration = Duration::from_secs(1);
 
-    fn start(client_id: &str, host: &str, offset: u64, age: Duration) -> Start {
+    pub(crate) fn start(client_id: &str, host: &str, offset: u64, age: Duration) -> Start {
         Start {
             partition: p(1, 0),
             reader: reader(client_id, host),
             offset: Offset(offset),
             age,
             jump: None,
+            turn: None,
         }
     }
 
@@ -149,6 +162,20 @@ mod tests {
             starts.push(start("own", host, offset, SECOND));
             assert_eq!(found(&mut awaiting(), &starts, 105 * SECOND), Some(expected));
         }
+    }
+
+    #[test]
+    fn own_turn_wins_unless_a_start_had_none() {
+        let in_turn = |group: GroupId, offset| Start {
+            turn: Some(group),
+            ..start("own", "here", offset, SECOND)
+        };
+        let mut starts = vec![in_turn("other".parse().unwrap(), 10)];
+        assert_eq!(found(&mut awaiting(), &starts, 105 * SECOND), None);
+        starts.push(in_turn(group_id(), 50));
+        assert_eq!(found(&mut awaiting(), &starts, 105 * SECOND), Some(50));
+        starts.push(start("own", "here", 50, SECOND));
+        assert_eq!(found(&mut awaiting(), &starts, 105 * SECOND), Some(10));
     }
 
     #[test]

@@ -7,6 +7,8 @@
 //! | within 7 days | a replica's disk has a tenth free, or the topic's owner is near its quota |
 //! | within 35 days | a replica's disk has a fifth free |
 //! | earlier | it holds nothing, but keeps its offsets |
+//!
+//! A disk takes only what it lacks: its largest logs lose their oldest records, down to one size.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,6 +30,10 @@ const RECLAIM_MS: i64 = 60_000;
 /// Maximum number of partitions that give way for one disk in one round.
 const MAX_GIVING_WAY: usize = 1000;
 
+/// Lower and upper bound on the room above its reserve at which a disk is short, in bytes. A flood
+/// must not use it up before the space of deleted records has come back.
+const HEADROOM_BYTES: (u64, u64) = (128 << 20, 4 << 30);
+
 /// The degree to which room is lacking.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub enum Pressure {
@@ -37,6 +43,14 @@ pub enum Pressure {
     Tight,
     /// No group holds. A full disk silences coordinators, so this needs no answer from them.
     Short,
+}
+
+/// A disk's or quota's demand on one log. The default demands nothing.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Demand {
+    pub pressure: Pressure,
+    /// The size at which the log has given enough, in bytes.
+    pub size_bytes: u64,
 }
 
 /// The lowest offsets that groups have yet to read in a partition.
@@ -73,17 +87,19 @@ impl Needs {
         }
     }
 
-    /// Returns the offset from which the default retention keeps records.
-    pub const fn held_from(self, pressure: Pressure) -> Offset {
-        match pressure {
+    /// Returns the offset from which the default retention keeps records. The pressure applies only
+    /// below `limit`, where the log has the size of its [`Demand`].
+    pub fn held_from(self, (pressure, limit): (Pressure, Offset)) -> Offset {
+        let pressed = match pressure {
             Pressure::None => self.monthly,
             Pressure::Tight => self.recent,
             Pressure::Short => Offset::MAX,
-        }
+        };
+        pressed.min(limit).max(self.monthly)
     }
 
     /// If records below `until` are held, returns the next pressure that frees some of them.
-    pub fn yields_at(self, pressure: Pressure, until: Offset) -> Option<Pressure> {
+    pub fn yields_at(self, pressure: (Pressure, Offset), until: Offset) -> Option<Pressure> {
         let held = self.held_from(pressure);
         (held < until).then_some(if self.recent > held {
             Pressure::Tight
@@ -152,8 +168,18 @@ pub struct Disk {
 }
 
 impl Disk {
-    /// Returns the pressure on `held_bytes` of logs, and the bytes that would end it. Logs far
-    /// smaller than the free space are not worth their records: something else fills that disk.
+    pub fn new(total_bytes: u64, free_bytes: u64, reserve_bytes: u64) -> Self {
+        let headroom = (total_bytes / 20).clamp(HEADROOM_BYTES.0, HEADROOM_BYTES.1);
+        Self {
+            total_bytes,
+            free_bytes,
+            is_short: free_bytes.saturating_sub(reserve_bytes) < headroom.min(total_bytes / 5),
+        }
+    }
+
+    /// Returns the pressure on `held_bytes` of logs, and the bytes that would end it for a while.
+    /// Logs far smaller than the free space are not worth their records: something else fills that
+    /// disk.
     fn pressure(self, held_bytes: u64) -> (Pressure, u64) {
         let lacks = |share: u64| (self.total_bytes / share).saturating_sub(self.free_bytes);
         if self.is_short {
@@ -161,9 +187,9 @@ impl Disk {
         } else if held_bytes < self.free_bytes / 100 || lacks(5) == 0 {
             (Pressure::None, 0)
         } else if lacks(10) > 0 {
-            (Pressure::Short, lacks(10))
+            (Pressure::Short, lacks(10) + self.total_bytes / 100)
         } else {
-            (Pressure::Tight, lacks(5))
+            (Pressure::Tight, lacks(5) + self.total_bytes / 100)
         }
     }
 }
@@ -209,35 +235,50 @@ impl Pause {
     }
 }
 
-/// Chooses the partitions whose holds give way now, the largest first.
-pub fn give_way(held: &[HeldLog], disks: &BTreeMap<BrokerId, Disk>) -> BTreeMap<TopicIdPartition, Pressure> {
+/// Chooses the partitions whose holds give way now, and how far.
+pub fn give_way(held: &[HeldLog], disks: &BTreeMap<BrokerId, Disk>) -> BTreeMap<TopicIdPartition, Demand> {
     let mut largest: Vec<_> = held.iter().collect();
     largest.sort_by_key(|one| Reverse(one.size_bytes));
-    let near_quota = largest.iter().filter(|one| one.is_near_quota);
-    let mut chosen: BTreeMap<_, _> = near_quota
+    let mut chosen = BTreeMap::new();
+    let mut demand = |one: &HeldLog, pressure: Pressure, size_bytes: u64| {
+        let new = Demand { pressure, size_bytes };
+        let known = chosen.entry(one.partition).or_insert(new);
+        known.pressure = known.pressure.max(pressure);
+        known.size_bytes = known.size_bytes.min(size_bytes);
+    };
+    for one in largest
+        .iter()
+        .filter(|one| one.is_near_quota)
         .take(MAX_GIVING_WAY)
-        .map(|one| (one.partition, Pressure::Short))
-        .collect();
-    for (broker, disk) in disks {
-        let fills = |one: &&&HeldLog| one.replicas.contains(broker) && (disk.is_short || !one.is_evictable);
-        let held_bytes = largest.iter().filter(fills).map(|one| one.size_bytes).sum();
-        let (pressure, mut lacking_bytes) = disk.pressure(held_bytes);
-        let able = largest
-            .iter()
-            .filter(fills)
-            .filter(|one| one.yields_at <= pressure);
+    {
+        demand(one, Pressure::Short, 0);
+    }
+    for (broker, disk) in disks.iter().filter(|_| !mutant::is_on(Mutant::HoldWithoutRoom)) {
+        let fills = |one: &&HeldLog| one.replicas.contains(broker) && (disk.is_short || !one.is_evictable);
+        let filling = || largest.iter().copied().filter(fills);
+        let (pressure, mut lacking_bytes) = disk.pressure(filling().map(|one| one.size_bytes).sum());
         // The groups that were used last keep their records longest.
-        let (weak, firm): (Vec<&&HeldLog>, Vec<_>) = able.partition(|one| one.yields_at == Pressure::Tight);
-        for one in weak.into_iter().chain(firm).take(MAX_GIVING_WAY) {
-            if lacking_bytes == 0 || mutant::is_on(Mutant::HoldWithoutRoom) {
-                break;
+        for yields_at in [Pressure::Tight, Pressure::Short] {
+            let able = filling().filter(|one| one.yields_at == yields_at && yields_at <= pressure);
+            let able: Vec<_> = able.take(MAX_GIVING_WAY).collect();
+            let size_bytes = common_size(&able, lacking_bytes);
+            for one in able.into_iter().take_while(|one| one.size_bytes > size_bytes) {
+                lacking_bytes = lacking_bytes.saturating_sub(one.size_bytes - size_bytes);
+                demand(one, if disk.is_short { pressure } else { yields_at }, size_bytes);
             }
-            lacking_bytes = lacking_bytes.saturating_sub(one.size_bytes);
-            let known = chosen.entry(one.partition).or_default();
-            *known = (if disk.is_short { pressure } else { one.yields_at }).max(*known);
         }
     }
     chosen
+}
+
+/// Returns the size to which these logs, the largest first, must shrink to free `lacking_bytes`.
+fn common_size(logs: &[&HeldLog], lacking_bytes: u64) -> u64 {
+    let mut sum_bytes = 0;
+    let sizes = logs.iter().zip(1..).map(|(one, count)| {
+        sum_bytes += one.size_bytes;
+        sum_bytes.saturating_sub(lacking_bytes) / count
+    });
+    sizes.max().unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -258,22 +299,18 @@ mod tests {
         }
     }
 
-    /// Returns the partitions that give way for a disk of 1,000 GiB.
-    fn chosen(held: &[HeldLog], broker: u32, free_gib: u64) -> Vec<(u32, Pressure)> {
-        let disk = Disk {
-            total_bytes: 1000 * GIB,
-            free_bytes: free_gib * GIB,
-            is_short: free_gib < 5,
-        };
+    /// Returns the partitions that give way for a disk of 1,000 GiB, and the GiB that they keep.
+    fn chosen(held: &[HeldLog], broker: u32, free_gib: u64) -> Vec<(u32, Pressure, u64)> {
+        let disk = Disk::new(1000 * GIB, free_gib * GIB, 2 * GIB);
         let chosen = give_way(held, &[(BrokerId::new(broker).unwrap(), disk)].into());
         chosen
             .into_iter()
-            .map(|(id, pressure)| (id.partition.0, pressure))
+            .map(|(id, demand)| (id.partition.0, demand.pressure, demand.size_bytes / GIB))
             .collect()
     }
 
     #[test]
-    fn monthly_groups_give_way_before_recent_ones() {
+    fn monthly_groups_give_way_first_and_the_largest_logs_only_as_far_as_needed() {
         use Pressure::{Short, Tight};
         let all = [
             held(0, 300, Short),
@@ -282,11 +319,62 @@ mod tests {
             held(3, 20, Short),
         ];
         assert_eq!(chosen(&all, 1, 200), []);
-        assert_eq!(chosen(&all, 2, 170), [(2, Tight)], "a follower's disk counts too");
-        assert_eq!(chosen(&all, 1, 100), [(1, Tight), (2, Tight)]);
-        assert_eq!(chosen(&all, 1, 90), [(2, Tight)]);
-        assert_eq!(chosen(&all, 1, 30), [(0, Short), (1, Tight), (2, Tight)]);
+        assert_eq!(
+            chosen(&all, 2, 190),
+            [(2, Tight, 20)],
+            "a follower's disk counts too"
+        );
+        assert_eq!(chosen(&all, 1, 170), [(1, Tight, 5), (2, Tight, 5)]);
+        assert_eq!(chosen(&all, 1, 100), [(1, Tight, 0), (2, Tight, 0)]);
+        assert_eq!(chosen(&all, 1, 90), [(2, Tight, 20)]);
+        assert_eq!(
+            chosen(&all, 1, 30),
+            [(0, Short, 270), (1, Tight, 0), (2, Tight, 0)]
+        );
         assert_eq!(chosen(&all, 3, 1), [], "no replica is there");
+    }
+
+    #[test]
+    fn pressure_takes_nothing_beyond_its_limit() {
+        use Pressure::{Short, Tight};
+        let needs = Needs {
+            recent: Offset(50),
+            monthly: Offset(10),
+            any: Offset(0),
+        };
+        for (pressure, limit, held, next) in [
+            (Pressure::None, 90, 10, Tight),
+            (Tight, 5, 10, Tight),
+            (Tight, 30, 30, Tight),
+            (Tight, 90, 50, Short),
+            (Short, 90, 90, Short),
+        ] {
+            assert_eq!(needs.held_from((pressure, Offset(limit))), Offset(held));
+            assert_eq!(
+                needs.yields_at((pressure, Offset(limit)), Offset(100)),
+                Some(next)
+            );
+        }
+    }
+
+    #[test]
+    fn only_a_tiny_disk_is_short_with_a_tenth_free() {
+        let is_short =
+            |gib: u64| Disk::new(gib * GIB, gib * GIB / 10 + 1, (gib * GIB / 20).min(2 * GIB)).is_short;
+        assert_eq!([1, 3, 20, 1000].map(is_short), [true, false, false, false]);
+    }
+
+    #[test]
+    fn pause_ends_after_its_time_or_if_a_disk_fills_further() {
+        let disks = |free_gib| {
+            BTreeMap::from([(
+                BrokerId::new(1).unwrap(),
+                Disk::new(1000 * GIB, free_gib * GIB, 0),
+            )])
+        };
+        let pause = Pause::begin(&disks(90), 0);
+        assert!(pause.lasts(&disks(80), RECLAIM_MS - 1));
+        assert!(!pause.lasts(&disks(79), 0) && !pause.lasts(&disks(90), RECLAIM_MS));
     }
 
     #[test]
@@ -299,9 +387,9 @@ mod tests {
             is_evictable: true,
             ..held(0, 300, Pressure::Tight)
         };
-        for one in [[small], [evictable]] {
+        for (one, kept_gib) in [([small], 0), ([evictable], 204)] {
             assert_eq!(chosen(&one, 1, 50), []);
-            assert_eq!(chosen(&one, 1, 4), [(0, Pressure::Short)]);
+            assert_eq!(chosen(&one, 1, 4), [(0, Pressure::Short, kept_gib)]);
         }
     }
 
@@ -311,6 +399,6 @@ mod tests {
             is_near_quota: true,
             ..held(0, 1, Pressure::Short)
         }];
-        assert_eq!(chosen(&all, 1, 900), [(0, Pressure::Short)]);
+        assert_eq!(chosen(&all, 1, 900), [(0, Pressure::Short, 0)]);
     }
 }

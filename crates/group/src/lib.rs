@@ -34,7 +34,7 @@
 //! - `classic`: groups of Kafka's older protocol, whose members assign partitions themselves
 //! - `consumer_protocol`: the metadata that Kafka consumers exchange in classic groups
 //! - [`positions`]: where a group goes on in each partition, committed or not
-//! - [`starts`], [`beginnings`]: how leaders see where members begin
+//! - [`starts`], [`beginnings`], [`assigners`], `unseen`: how brokers see where consumers begin
 //! - [`holds`]: the default retention's wait for groups
 //! - [`progress`]: a group's age, rate and losses, from round to round
 //! - [`assignor`]: partition assignors
@@ -47,6 +47,7 @@
 //! - [`sessions`]: streams and deadlines; soft state that is lost with this coordinator
 //! - [`topics`], [`subscription`]: assignable topics, and members' subscriptions
 
+pub mod assigners;
 mod assignment_delay;
 pub mod assignor;
 pub mod beginnings;
@@ -79,6 +80,7 @@ pub mod starts;
 pub mod state;
 pub mod subscription;
 pub mod topics;
+mod unseen;
 
 #[cfg(test)]
 mod tests;

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
-use tidelog_cluster::{ClusterImage, TopicImage, level};
+use tidelog_cluster::{ClusterImage, TopicConfigs, TopicImage, level};
 use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{
     GroupId, GroupLag, Offset, OldestRecord, PartitionIndex, RetentionRisk, SkipReason, TopicId,
@@ -24,6 +24,7 @@ use crate::positions::{Owner, Position, Positions};
 use crate::record::TopicUse;
 use crate::starts::Start;
 use crate::topics::Topics;
+use crate::unseen::{OwnedPartition, Search};
 
 const MINUTE_MS: i64 = 60_000;
 /// A running group is stuck if its oldest record is this old, and gets no younger.
@@ -108,20 +109,6 @@ impl GroupPositions {
                 .chain(deleted)
                 .collect(),
         }
-    }
-
-    /// Returns the beginnings that need no note, such as those of members that started before the
-    /// notes were kept. In an empty log, every reset policy gives the same offset.
-    fn evident_beginnings(&self, logs: &Logs) -> impl Iterator<Item = Observation> {
-        let unknown = self
-            .partitions()
-            .filter(|one| self.has_committed && one.position == Position::Unknown && one.owner.is_some());
-        unknown.filter_map(|one| {
-            let readable = &logs.get(&one.id)?.readable;
-            readable
-                .is_empty()
-                .then_some(Observation::Began(one.id, readable.end))
-        })
     }
 
     pub fn partitions(&self) -> impl Iterator<Item = &PartitionPosition> {
@@ -225,8 +212,8 @@ pub struct Report {
     /// For each group, one entry for each of its topics.
     pub groups: Vec<Vec<TopicReport>>,
     pub passages: Vec<Passage>,
-    /// Evident beginnings, and the unread records of the topics that were deleted since the last
-    /// round.
+    /// The results of searches for beginnings, and the unread records of the topics that were
+    /// deleted since the last round.
     pub observations: Vec<(GroupId, Observation)>,
 }
 
@@ -267,6 +254,7 @@ pub struct Tracker {
     trails: BTreeMap<(GroupId, TopicId), Trail>,
     /// The leaders' answers, each with the log's end at its time.
     dates: BTreeMap<(TopicIdPartition, Offset), (FirstRecord, Offset)>,
+    searches: BTreeMap<GroupId, Search>,
 }
 
 impl Tracker {
@@ -337,6 +325,7 @@ impl Tracker {
         now_ms: i64,
     ) -> Report {
         let (mut report, mut earlier) = (Report::default(), std::mem::take(&mut self.trails));
+        let mut searches = std::mem::take(&mut self.searches);
         for group in groups {
             let mut topics = Vec::new();
             for topic in &group.topics {
@@ -353,10 +342,13 @@ impl Tracker {
                 self.trails.insert(key, trail);
             }
             report.groups.push(topics);
-            let began = group
-                .evident_beginnings(logs)
-                .map(|began| (group.group.clone(), began));
-            report.observations.extend(began);
+            if group.has_committed {
+                let search = searches.remove(&group.group).unwrap_or_default();
+                let found = self.search(group, search, logs, now_ms).into_iter();
+                report
+                    .observations
+                    .extend(found.map(|found| (group.group.clone(), found)));
+            }
         }
         let deleted = earlier
             .into_iter()
@@ -376,6 +368,36 @@ impl Tracker {
         let waiting: BTreeSet<_> = waiting.collect();
         self.dates.retain(|position, _| waiting.contains(position));
         report
+    }
+
+    /// Advances a group's search for its beginnings, among the partitions whose leaders answered.
+    fn search(
+        &mut self,
+        group: &GroupPositions,
+        mut search: Search,
+        logs: &Logs,
+        now_ms: i64,
+    ) -> Vec<Observation> {
+        let owned = group
+            .partitions()
+            .filter(|one| one.owner.is_some())
+            .filter_map(|one| {
+                let log = logs.get(&one.id)?;
+                let has_record = |offset| self.date(one.id, offset, log) != Some(FirstRecord::Nothing);
+                Some(OwnedPartition {
+                    id: one.id,
+                    position: one.position,
+                    is_committed: one.moved_ms.is_some(),
+                    start: log.readable.start,
+                    end: log.readable.end,
+                    has_waiting: one.waiting(log).is_some_and(has_record),
+                })
+            });
+        let found = search.advance(&owned.collect::<Vec<_>>(), now_ms);
+        if !matches!(search, Search::Idle) {
+            self.searches.insert(group.group.clone(), search);
+        }
+        found
     }
 
     fn of_topic(&self, topic: &TopicPositions, trail: &mut Trail, logs: &Logs, now_ms: i64) -> TopicReport {
@@ -462,6 +484,14 @@ impl Trail {
 /// True if a topic's `retention.ms` waits for its groups.
 pub fn waits_for_groups(image: &ClusterImage, topic: &TopicImage) -> bool {
     image.feature_level >= level::SEVENTH && topic.configs.has_default_retention()
+}
+
+/// Returns the `retention.ms` of a change that keeps records no shorter, but no longer waits for
+/// groups. A user does not expect it to delete anything.
+pub fn ends_wait(image: &ClusterImage, topic: &TopicImage, new: &TopicConfigs) -> Option<i64> {
+    let ends = waits_for_groups(image, topic) && !new.has_default_retention();
+    new.kept_ms()
+        .filter(|ms| ends && Some(*ms) >= topic.configs.kept_ms())
 }
 
 fn risk(

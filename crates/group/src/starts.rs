@@ -5,24 +5,30 @@
 //! neighbour may have the same client id and host. So a *start* is a reader's fetch of an offset
 //! that it has looked up, or of the log start after OFFSET_OUT_OF_RANGE. Coordinators collect the
 //! notes.
+//!
+//! A fetch names no group, and services of one host often share a client id. So their members take
+//! *turns*: a coordinator sends "no offset" only once the last group's member has started, and the
+//! next start is noted with the group whose turn it is.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidelog_types::{Offset, SkipReason, TopicIdPartition, UserName};
+use tidelog_types::{GroupId, Offset, SkipReason, TopicIdPartition, UserName};
 
 /// Time for which a note is kept.
 pub const NOTE_TIME: Duration = Duration::from_mins(10);
 /// Time for which the note of a jump is kept. It counts once its client commits behind it, which
 /// librdkafka and sarama do only after the partition's next record.
 pub const JUMP_TIME: Duration = Duration::from_hours(35 * 24);
+/// Time after which a group's turn passes to the next one, although its member has not started.
+pub const TURN_TIME: Duration = Duration::from_secs(2);
 /// Maximum number of pairs of a reader and a partition.
 const MAX_ENTRIES: usize = 100_000;
 /// Maximum number of starts of one pair, and of its lookups. Several groups may share a client id
 /// and a host. The lowest offset always stays, because a group that lost it would skip records.
-const MAX_STARTS: usize = 8;
+const MAX_STARTS: usize = 12;
 
 /// The identity that links a client's requests to a coordinator with those to a leader.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -42,6 +48,8 @@ pub struct Start {
     pub age: Duration,
     /// Set if the reader came from an offset that was deleted.
     pub jump: Option<Jump>,
+    /// The group whose turn it was.
+    pub turn: Option<GroupId>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -52,15 +60,27 @@ pub struct Jump {
     pub reason: SkipReason,
 }
 
-#[derive(Debug, Default)]
-struct Entry {
-    /// Oldest first, each with its time.
-    starts: Vec<(Duration, Offset, Option<Jump>)>,
+#[derive(Debug)]
+struct Note {
+    at: Duration,
+    offset: Offset,
+    jump: Option<Jump>,
+    turn: Option<GroupId>,
 }
 
 /// Returns the time for which a start is kept.
 const fn kept_for(jump: Option<Jump>) -> Duration {
     if jump.is_some() { JUMP_TIME } else { NOTE_TIME }
+}
+
+/// A coordinator's request, before it sends a member no offset for these partitions.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TurnRequest {
+    pub group: GroupId,
+    pub reader: Arc<Reader>,
+    pub partitions: Vec<TopicIdPartition>,
+    /// False if the member is answered now, even during another group's turn.
+    pub may_wait: bool,
 }
 
 /// A step that comes before a start.
@@ -75,9 +95,24 @@ pub enum Lookup {
 #[derive(Debug, Default)]
 struct Expectation {
     last: Duration,
-    /// The offsets that were looked up and not fetched yet, oldest first.
-    found: Vec<Offset>,
+    /// The offsets that were looked up and not fetched yet, oldest first, each with the port of its
+    /// connection.
+    found: Vec<(u16, Offset)>,
     refused: Option<Offset>,
+    turn: Option<(GroupId, Duration)>,
+}
+
+impl Expectation {
+    /// Returns the connection whose lookup a fetch follows. Some clients fetch on another one, but
+    /// not those that ask for both ends, of which a running neighbour may just be fetching one.
+    fn asker(&self, port: u16, offset: Offset) -> Option<u16> {
+        let count = |port| self.found.iter().filter(|(asker, _)| *asker == port).count();
+        let askers = self.found.iter().filter(|(_, found)| *found == offset);
+        askers
+            .map(|(asker, _)| *asker)
+            .filter(|asker| *asker == port || count(*asker) == 1)
+            .min_by_key(|asker| *asker != port)
+    }
 }
 
 /// Appends an entry. If the list is full, the oldest goes, unless it has the lowest offset.
@@ -92,7 +127,8 @@ fn push_bounded<T>(list: &mut Vec<T>, new: T, offset: impl Fn(&T) -> Offset) {
 #[derive(Debug, Default)]
 struct Notes {
     awaited: BTreeMap<TopicIdPartition, Expectation>,
-    started: BTreeMap<TopicIdPartition, Entry>,
+    /// Oldest first.
+    started: BTreeMap<TopicIdPartition, Vec<Note>>,
 }
 
 impl Notes {
@@ -115,13 +151,12 @@ impl Starts {
         self.readers.is_empty()
     }
 
-    /// Notes that a reader may be about to start.
-    pub fn expect(
+    fn expectation(
         &mut self,
         reader: &Arc<Reader>,
-        (partition, lookup): (TopicIdPartition, Lookup),
+        partition: TopicIdPartition,
         now: Duration,
-    ) {
+    ) -> &mut Expectation {
         if self.count >= MAX_ENTRIES {
             self.make_room(now);
         }
@@ -129,19 +164,46 @@ impl Starts {
         self.count += usize::from(!awaited.contains_key(&partition));
         let awaited = awaited.entry(partition).or_default();
         awaited.last = now;
+        awaited
+    }
+
+    /// Notes that a reader may be about to start, by a lookup from one of its ports.
+    pub fn expect(
+        &mut self,
+        (reader, port): (&Arc<Reader>, u16),
+        (partition, lookup): (TopicIdPartition, Lookup),
+        now: Duration,
+    ) {
+        let awaited = self.expectation(reader, partition, now);
         match lookup {
             Lookup::Found(offset) => {
-                awaited.found.retain(|found| *found != offset);
-                push_bounded(&mut awaited.found, offset, |found| *found);
+                awaited.found.retain(|found| *found != (port, offset));
+                push_bounded(&mut awaited.found, (port, offset), |(_, found)| *found);
             }
             Lookup::Refused(offset) => awaited.refused = Some(offset),
         }
     }
 
+    /// Gives a group its turn in all of the request's partitions. Returns false if it must wait.
+    pub fn take_turn(&mut self, request: &TurnRequest, now: Duration) -> bool {
+        let notes = self.readers.get(&request.reader);
+        let is_taken = |partition| {
+            let turn = notes.and_then(|notes| notes.awaited.get(partition)?.turn.as_ref());
+            turn.is_some_and(|(group, since)| *group != request.group && now < *since + TURN_TIME)
+        };
+        if request.may_wait && request.partitions.iter().any(is_taken) {
+            return false;
+        }
+        for partition in &request.partitions {
+            self.expectation(&request.reader, *partition, now).turn = Some((request.group.clone(), now));
+        }
+        true
+    }
+
     /// Notes a reader's fetch. `log` returns a partition's log start and why it last rose.
     pub fn fetched(
         &mut self,
-        reader: &Reader,
+        (reader, port): (&Reader, u16),
         offsets: impl IntoIterator<Item = (TopicIdPartition, Offset)>,
         now: Duration,
         log: impl Fn(TopicIdPartition) -> Option<(Offset, SkipReason)>,
@@ -165,18 +227,26 @@ impl Starts {
                     reason,
                 })
             });
-            if !awaited.found.contains(&offset) && jump.is_none_or(|jump| jump.log_start != offset) {
+            let asker = awaited.asker(port, offset);
+            if asker.is_none() && jump.is_none_or(|jump| jump.log_start != offset) {
                 continue;
             }
-            awaited.found.retain(|found| *found != offset);
+            awaited.found.retain(|(other, _)| Some(*other) != asker);
             awaited.refused = None;
+            let turn = awaited.turn.take().map(|(group, _)| group);
             if awaited.found.is_empty() {
                 notes.awaited.remove(&partition);
             }
             self.count += usize::from(!notes.started.contains_key(&partition));
-            let starts = &mut notes.started.entry(partition).or_default().starts;
-            starts.retain(|&(_, known, from)| (known, from) != (offset, jump));
-            push_bounded(starts, (now, offset, jump), |(_, offset, _)| *offset);
+            let starts = notes.started.entry(partition).or_default();
+            starts.retain(|known| (known.offset, known.jump, &known.turn) != (offset, jump, &turn));
+            let note = Note {
+                at: now,
+                offset,
+                jump,
+                turn,
+            };
+            push_bounded(starts, note, |note| note.offset);
         }
     }
 
@@ -187,13 +257,14 @@ impl Starts {
                 .started
                 .iter()
                 .filter(|(partition, _)| partitions.contains(partition));
-            wanted.flat_map(move |(&partition, entry)| {
-                entry.starts.iter().map(move |&(at, offset, jump)| Start {
+            wanted.flat_map(move |(&partition, starts)| {
+                starts.iter().map(move |note| Start {
                     partition,
                     reader: Arc::clone(reader),
-                    offset,
-                    age: now.saturating_sub(at),
-                    jump,
+                    offset: note.offset,
+                    age: now.saturating_sub(note.at),
+                    jump: note.jump,
+                    turn: note.turn.clone(),
                 })
             })
         });
@@ -209,12 +280,8 @@ impl Starts {
     pub fn expire(&mut self, now: Duration) {
         self.readers.retain(|_, notes| {
             notes.awaited.retain(|_, awaited| now <= awaited.last + NOTE_TIME);
-            notes.started.retain(|_, entry| {
-                entry
-                    .starts
-                    .iter()
-                    .any(|&(at, _, jump)| now <= at + kept_for(jump))
-            });
+            let is_kept = |note: &Note| now <= note.at + kept_for(note.jump);
+            notes.started.retain(|_, starts| starts.iter().any(is_kept));
             notes.len() > 0
         });
         self.count = self.readers.values().map(Notes::len).sum();
@@ -257,11 +324,15 @@ pub(crate) mod tests {
 
     fn fetch(starts: &mut Starts, reader: &Reader, offset: u64) {
         let log = |_| Some((Offset(50), SkipReason::Trim));
-        starts.fetched(reader, [(p(1, 0), Offset(offset))], Duration::ZERO, log);
+        starts.fetched((reader, 1), [(p(1, 0), Offset(offset))], Duration::ZERO, log);
     }
 
     fn look_up(starts: &mut Starts, reader: &Arc<Reader>, offset: u64) {
-        starts.expect(reader, (p(1, 0), Lookup::Found(Offset(offset))), Duration::ZERO);
+        starts.expect(
+            (reader, 1),
+            (p(1, 0), Lookup::Found(Offset(offset))),
+            Duration::ZERO,
+        );
     }
 
     fn noted(starts: &Starts, now: Duration) -> Vec<(u64, Option<u64>)> {
@@ -288,10 +359,51 @@ pub(crate) mod tests {
     }
 
     #[test]
+    fn lookup_of_both_ends_counts_only_for_its_own_connection() {
+        for (ends, expected) in [(&[30][..], &[(30, None)][..]), (&[7, 30], &[(7, None)])] {
+            let (mut starts, own) = (Starts::default(), reader("a", "h"));
+            for end in ends {
+                look_up(&mut starts, &own, *end);
+            }
+            starts.fetched((&own, 2), [(p(1, 0), Offset(30))], Duration::ZERO, |_| None);
+            fetch(&mut starts, &own, 7);
+            fetch(&mut starts, &own, 30);
+            assert_eq!(noted(&starts, Duration::ZERO), expected);
+        }
+    }
+
+    #[test]
+    fn turn_passes_with_a_start_or_after_its_time() {
+        let (mut starts, own) = (Starts::default(), reader("a", "h"));
+        let request = |group: &str, may_wait| TurnRequest {
+            group: group.parse().unwrap(),
+            reader: Arc::clone(&own),
+            partitions: vec![p(1, 0)],
+            may_wait,
+        };
+        let at_once = ["x", "x", "y"].map(|group| starts.take_turn(&request(group, true), Duration::ZERO));
+        assert_eq!(at_once, [true, true, false]);
+        for offset in [7, 30] {
+            look_up(&mut starts, &own, offset);
+            fetch(&mut starts, &own, offset);
+        }
+        let all = starts.collect(&set(&[p(1, 0)]), Duration::ZERO, usize::MAX);
+        let turns: Vec<_> = all.into_iter().map(|start| start.turn).collect();
+        assert_eq!(turns, ["x".parse().ok(), None]);
+        assert!(starts.take_turn(&request("y", true), Duration::ZERO));
+        assert!(starts.take_turn(&request("z", true), TURN_TIME));
+        assert!(starts.take_turn(&request("x", false), TURN_TIME));
+    }
+
+    #[test]
     fn start_after_a_deleted_offset_is_a_jump() {
         let (mut starts, own) = (Starts::default(), reader("a", "h"));
         for (refused, next) in [(20, 80), (900, 80)] {
-            starts.expect(&own, (p(1, 0), Lookup::Refused(Offset(refused))), Duration::ZERO);
+            starts.expect(
+                (&own, 1),
+                (p(1, 0), Lookup::Refused(Offset(refused))),
+                Duration::ZERO,
+            );
             look_up(&mut starts, &own, next);
             fetch(&mut starts, &own, next);
         }
@@ -311,7 +423,7 @@ pub(crate) mod tests {
         let (mut starts, own) = (Starts::default(), reader("a", "h"));
         look_up(&mut starts, &own, 7);
         for end in 100..120 {
-            look_up(&mut starts, &own, end);
+            starts.expect((&own, 2), (p(1, 0), Lookup::Found(Offset(end))), Duration::ZERO);
         }
         fetch(&mut starts, &own, 7);
         for end in 120..140 {
@@ -327,7 +439,11 @@ pub(crate) mod tests {
         look_up(&mut starts, &own, 7);
         fetch(&mut starts, &own, 7);
         for index in 0..MAX_ENTRIES as u32 + 10 {
-            starts.expect(&monitor, (p(2, index), Lookup::Found(Offset(1))), Duration::ZERO);
+            starts.expect(
+                (&monitor, 1),
+                (p(2, index), Lookup::Found(Offset(1))),
+                Duration::ZERO,
+            );
         }
         assert!(starts.count < MAX_ENTRIES);
         assert_eq!(noted(&starts, Duration::ZERO), [(7, None)]);

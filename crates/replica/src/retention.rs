@@ -176,6 +176,22 @@ pub fn plan_with_hold(
     Plan { expired, next }
 }
 
+/// Returns the first start of an interval's last batch from which a log has at most `size_bytes`,
+/// or [`Offset::MAX`] if these intervals do not reach that far.
+pub fn start_for_size(log: &LogIntervals, log_start: Offset, size_bytes: u64) -> Offset {
+    let (mut start, mut rest) = (log_start, log.size_bytes);
+    for interval in log.intervals.iter().filter(|one| one.last_batch > log_start) {
+        if rest > size_bytes {
+            (start, rest) = (interval.last_batch, rest.saturating_sub(interval.size_bytes));
+        }
+    }
+    if rest > size_bytes || size_bytes == 0 {
+        Offset::MAX
+    } else {
+        start
+    }
+}
+
 /// Returns the append time for replicated batches. It is the leader's append time, so that
 /// replicating a log preserves its age. It is capped at `now_ms`, in case the leader's clock is
 /// ahead.

@@ -17,7 +17,7 @@ use crate::recorder::FailureKind::Invariant as By;
     clippy::unreadable_literal,
     reason = "seeds are written as the simulation prints and takes them"
 )]
-pub const KNOWN: [(Mutant, u64, FailureKind); 136] = [
+pub const KNOWN: [(Mutant, u64, FailureKind); 139] = [
     (Mutant::AcknowledgeBeforeSync, 0, By(Invariant::P18)),
     (Mutant::CountUnsyncedLeader, 0, By(Invariant::P18)),
     (Mutant::ResumeOldEpoch, 0, By(Invariant::P20)),
@@ -154,6 +154,9 @@ pub const KNOWN: [(Mutant, u64, FailureKind); 136] = [
     (Mutant::ForgetReset, 3000000000, By(Invariant::G15)),
     (Mutant::ForgetDeletedBacklog, 3000000002, By(Invariant::G15)),
     (Mutant::KeepStaleMember, 3000000010, By(Invariant::G15)),
+    (Mutant::IgnoreTurns, 3000000023, By(Invariant::G15)),
+    (Mutant::ForgetAssigner, 3000000013, By(Invariant::G15)),
+    (Mutant::LeaveBeginningUnseen, 3000000005, By(Invariant::G15)),
 ];
 
 /// Mutants that random simulation runs do not catch. Each is listed with the kind of test that
@@ -368,7 +371,7 @@ pub const OF_BUCKET: [Mutant; 21] = [
 ];
 
 /// The mutants that only a run of groups can catch.
-pub const OF_GROUPS: [Mutant; 20] = [
+pub const OF_GROUPS: [Mutant; 23] = [
     Mutant::ForgetBeginning,
     Mutant::GuessLogStart,
     Mutant::SkipAddedPartition,
@@ -389,6 +392,9 @@ pub const OF_GROUPS: [Mutant; 20] = [
     Mutant::ForgetReset,
     Mutant::ForgetDeletedBacklog,
     Mutant::KeepStaleMember,
+    Mutant::IgnoreTurns,
+    Mutant::ForgetAssigner,
+    Mutant::LeaveBeginningUnseen,
 ];
 
 /// True if the run of this seed has what it takes to catch the mutant.

@@ -401,6 +401,12 @@ pub enum Mutant {
     ForgetDeletedBacklog,
     /// G15: a member stays in its group with positions from before a topic was created again.
     KeepStaleMember,
+    /// G15: a group takes the start of another group's member with the same client id and host.
+    IgnoreTurns,
+    /// G15: a consumer that assigns its own partitions gets no position in the quiet ones.
+    ForgetAssigner,
+    /// G15: a beginning whose note was lost is not looked for again.
+    LeaveBeginningUnseen,
 }
 
 /// True if this mutant is enabled for the current thread.

@@ -7,8 +7,8 @@ use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use kafka_protocol::messages::{
-    ConsumerProtocolAssignment, ConsumerProtocolSubscription, HeartbeatRequest, JoinGroupRequest,
-    LeaveGroupRequest, ListOffsetsRequest, SyncGroupRequest,
+    ApiVersionsRequest, ConsumerProtocolAssignment, ConsumerProtocolSubscription, HeartbeatRequest,
+    JoinGroupRequest, LeaveGroupRequest, ListOffsetsRequest, SyncGroupRequest,
 };
 use kafka_protocol::protocol::{Encodable, StrBytes};
 use serde_json::json;
@@ -21,6 +21,9 @@ use super::fetch::fetch;
 use super::offsets::{commit, committed, group_id};
 
 const NONE: i64 = -1;
+const EARLIEST: i64 = -2;
+const LATEST: i64 = -1;
+const ILLEGAL_GENERATION: i16 = 22;
 const UNKNOWN_MEMBER_ID: i16 = 25;
 const REBALANCE_IN_PROGRESS: i16 = 27;
 
@@ -31,6 +34,8 @@ struct Member {
     partitions: Vec<i32>,
     id: StrBytes,
     generation: i32,
+    /// The reset policy.
+    timestamp: i64,
 }
 
 fn payload(message: &impl Encodable) -> Result<Bytes> {
@@ -41,14 +46,20 @@ fn payload(message: &impl Encodable) -> Result<Bytes> {
 }
 
 impl Member {
-    async fn start(address: &str, group: &'static str, partitions: &[i32]) -> Result<Self> {
-        let mut member = Self {
+    /// Returns a consumer that has not joined, and so assigns its own partitions.
+    async fn alone(address: &str, group: &'static str, partitions: &[i32]) -> Result<Self> {
+        Ok(Self {
             client: KafkaClient::connect(address).await?,
             group,
             partitions: partitions.to_vec(),
             id: StrBytes::default(),
-            generation: 0,
-        };
+            generation: -1,
+            timestamp: LATEST,
+        })
+    }
+
+    async fn start(address: &str, group: &'static str, partitions: &[i32]) -> Result<Self> {
+        let mut member = Self::alone(address, group, partitions).await?;
         wait::until("a coordinator", TIMEOUT, async || member.join().await).await?;
         Ok(member)
     }
@@ -89,14 +100,14 @@ impl Member {
         offsets(&mut self.client, self.group, &self.partitions).await
     }
 
-    /// Fetches from the group's offsets, or from the end where it has none. Returns those offsets.
+    /// Fetches from the group's offsets, or by the reset policy. Returns those offsets.
     async fn begin(&mut self) -> Result<Vec<i64>> {
         let mut starts = self.offsets().await?;
         for (partition, start) in self.partitions.iter().zip(&mut starts) {
             if *start == NONE {
                 let end = ListOffsetsPartition::default()
                     .with_partition_index(*partition)
-                    .with_timestamp(-1);
+                    .with_timestamp(self.timestamp);
                 let end = ListOffsetsTopic::default()
                     .with_name(topic("t"))
                     .with_partitions(vec![end]);
@@ -171,6 +182,99 @@ async fn restarted_member_continues_where_it_began_in_a_quiet_partition() -> Res
     assert_eq!(member.begin().await?, [2, 3]);
     let described = program.json(&["group", "describe", "billing", "-o", "json"])?;
     assert_eq!(described["offsets"][1]["lag"], 4, "{described}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn groups_with_one_client_id_that_begin_together_keep_their_own_beginnings() -> Result<()> {
+    let (cluster, address) = serve(&[]).await?;
+    let program = Program::of(&cluster);
+    program.ok(&["topic", "add-partitions", "t", "--to", "2"])?;
+    produce(&program, "1", 3)?;
+    let start = |group| Member::start(&address, group, &[0, 1]);
+    let (mut mails, mut archive) = tokio::try_join!(start("mails"), start("archive"))?;
+    archive.timestamp = EARLIEST;
+    let begun = tokio::try_join!(mails.begin(), archive.begin())?;
+    assert_eq!(begun, (vec![0, 3], vec![0, 0]));
+    produce(&program, "0", 1)?;
+    for (mut member, beginning) in [(mails, 3), (archive, 0)] {
+        member.commit(1).await?;
+        assert_eq!(member.offsets().await?, [1, beginning]);
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn consumer_that_assigns_its_partitions_continues_where_it_began() -> Result<()> {
+    let (cluster, address) = serve(&[]).await?;
+    let program = Program::of(&cluster);
+    program.ok(&["topic", "delete", "t", "--yes"])?;
+    program.ok(&["topic", "create", "t", "-p", "3"])?;
+    produce(&program, "1", 3)?;
+    let mut consumer = Member::alone(&address, "billing", &[0, 1]).await?;
+    let begun = wait::until("a coordinator", TIMEOUT, async || consumer.begin().await).await?;
+    assert_eq!(begun, [0, 3]);
+    produce(&program, "0", 2)?;
+    consumer.commit(2).await?;
+
+    produce(&program, "1", 4)?;
+    let mut consumer = Member::alone(&address, "billing", &[0, 1, 2]).await?;
+    assert_eq!(consumer.offsets().await?, [2, 3, NONE]);
+    Ok(())
+}
+
+/// A member that started before the upgrade has left no note either.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn member_whose_beginning_was_not_seen_rejoins_and_gets_a_position() -> Result<()> {
+    let (cluster, address) = serve(&[]).await?;
+    let program = Program::of(&cluster);
+    program.ok(&["topic", "add-partitions", "t", "--to", "2"])?;
+    produce(&program, "1", 3)?;
+    let mut member = Member::start(&address, "billing", &[0, 1]).await?;
+    member.commit(0).await?;
+    let rebalance = async |member: &mut Member| {
+        wait::until("a rebalance", 3 * TIMEOUT, async || {
+            // Each description runs a round.
+            program.ok(&["group", "describe", "billing"])?;
+            ensure!(member.heartbeat().await? == REBALANCE_IN_PROGRESS);
+            Ok(())
+        })
+        .await
+    };
+    rebalance(&mut member).await?;
+    produce(&program, "1", 1)?;
+    member.join().await?;
+    assert_eq!(member.begin().await?, [0, 4]);
+    rebalance(&mut member).await?;
+    member.join().await?;
+    assert_eq!(member.begin().await?, [0, 3]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn kafka_python_is_refused_once_more_after_its_topic_was_recreated() -> Result<()> {
+    let (cluster, address) = serve(&[]).await?;
+    let program = Program::of(&cluster);
+    let mut member = Member::start(&address, "billing", &[0]).await?;
+    let versions = ApiVersionsRequest::default()
+        .with_client_software_name("kafka-python".into())
+        .with_client_software_version("3.0.13".into());
+    member.client.call(3, &versions).await?;
+    member.commit(5).await?;
+    program.ok(&["topic", "delete", "t", "--yes"])?;
+    program.ok(&["topic", "create", "t", "-p", "1"])?;
+    wait::until("a rebalance", TIMEOUT, async || {
+        ensure!(member.heartbeat().await? == REBALANCE_IN_PROGRESS);
+        Ok(())
+    })
+    .await?;
+    ensure!(member.join().await.is_err());
+    member.id = StrBytes::default();
+    member.join().await?;
+    ensure!(member.commit(5).await.is_err(), "it has kept this position");
+    assert_eq!(member.heartbeat().await?, ILLEGAL_GENERATION);
+    member.join().await?;
+    assert_eq!((member.heartbeat().await?, member.offsets().await?), (0, vec![0]));
     Ok(())
 }
 

@@ -135,7 +135,19 @@ async fn health_warns_and_then_a_hold_gives_way_to_a_filling_disk() -> Result<()
     site.until_health_says("billing").await?;
     site.until_figure("orders", "lost", json!(0)).await?;
     let longer = ["topic", "alter", "orders", "--config", "retention.ms=170h"];
-    refused(&site.program.run(&longer)?, 1, &["group billing has not read"])?;
+    refused(
+        &site.program.run(&longer)?,
+        1,
+        &["would delete records of orders-0"],
+    )?;
+    site.program.ok(&[
+        "topic",
+        "alter",
+        "orders",
+        "--config",
+        "retention.ms=9d",
+        "--dry-run",
+    ])?;
 
     disk.fill(55 * MIB)?;
     site.until_empty("orders").await?;
@@ -147,6 +159,34 @@ async fn health_warns_and_then_a_hold_gives_way_to_a_filling_disk() -> Result<()
     site.until_figure("orders", "skipped", json!({"no_room": RECORDS - READ}))
         .await?;
     drop(disk);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn hold_gives_up_only_the_oldest_records_that_the_disk_needs() -> Result<()> {
+    const COUNT: u64 = 900;
+    let mut cluster = Cluster::prepare(1, false, &[])?;
+    let disk = SmallDisk::mount(cluster.broker(1).data_dir(), 600)?;
+    cluster
+        .broker(1)
+        .set_env("TIDELOG__BROKER__MEMORY_BUDGET", "64MiB");
+    let mut site = Site::start(cluster).await?;
+    site.fill("orders", &[])?;
+    let lines = format!("{}\n", "x".repeat(VALUE_BYTES)).repeat(COUNT as usize - RECORDS);
+    let produce = ["produce", "orders", "--compression", "none"];
+    ensure!(site.program.run_with_input(&produce, &lines)?.status.success());
+    site.go_to_day(8).await?;
+    site.until_health_says("billing").await?;
+
+    // The disk lacks a twentieth of its size, which is about 630 records.
+    disk.fill(148 << 20)?;
+    let start = wait::until("a deletion", TIMEOUT, async || {
+        let start = site.log_start("orders")?.as_u64().unwrap_or_default();
+        ensure!(start > RECORDS as u64, "orders starts at {start}");
+        Ok(start)
+    });
+    let start = start.await?;
+    assert!((500..750).contains(&start), "{start}");
     Ok(())
 }
 

@@ -10,6 +10,7 @@ use serde_json::json;
 use tidelog_tests::cluster::api::Api;
 use tidelog_tests::cluster::{Cluster, READY};
 use tidelog_tests::program::{Program, refused, stderr};
+use tidelog_tests::wait;
 
 fn words(line: &str) -> Vec<&str> {
     line.split(' ').collect()
@@ -100,6 +101,47 @@ async fn api_commits_exactly_the_previewed_reset() -> Result<()> {
     let stale = json!({"plan": preview["plan"], "allow_skip": "all"}).to_string();
     api.call("POST", "groups/new/offsets", stale)?
         .is_refusal(409, "created again")
+}
+
+#[tokio::test]
+async fn api_counts_a_reset_as_skipped_but_not_a_cursor() -> Result<()> {
+    let (cluster, program) = start(10).await?;
+    let (api, path) = (Api::of(&cluster.brokers()[0]), "groups/g/offsets");
+    program.ok(&words("consume t -g g -n 2"))?;
+    let page = api.get("topics/t/records?group=g")?;
+    api.post(path, &json!({"topic": "t", "after": page["after"]}))?;
+    produce(&program, 0, 3)?;
+    api.post(path, &json!({"to": "end", "allow_skip": 3}))?;
+    wait::until("the count", READY, async || {
+        let described = program.json(&words("group describe g -o json"))?;
+        ensure!(
+            described["topics"][0]["skipped"] == json!({"reset": 3}),
+            "{described}"
+        );
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test]
+async fn api_shows_a_lag_behind_a_dead_leader_as_unknown() -> Result<()> {
+    let mut cluster = Cluster::start(3).await?;
+    let program = Program::of(&cluster);
+    program.ok(&words("topic create t -p 3 --replication-factor 1"))?;
+    produce(&program, 0, 1)?;
+    program.ok(&words(
+        "group reset-offsets g --topic t --to-latest --execute --allow-skip all",
+    ))?;
+    cluster.broker(3).stop().await?;
+    let api = Api::of(&cluster.brokers()[0]);
+    wait::until("unknown lags", READY, async || {
+        let (topic, list) = (api.get("topics/t")?, api.get("groups")?);
+        for group in [&topic["groups"][0], &list["groups"][0], &api.get("groups/g")?] {
+            ensure!(group.get("lag") == Some(&json!(null)), "{group}");
+        }
+        Ok(())
+    })
+    .await
 }
 
 #[tokio::test]

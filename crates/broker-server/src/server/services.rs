@@ -150,7 +150,7 @@ impl Components<'_> {
         let images = metadata.clone();
         let topics = TopicService::new(
             metadata.clone(),
-            leaders.clone(),
+            (leaders.clone(), &dispatcher),
             schemas.clone(),
             (
                 QueuePartitions::new(metadata, host.resources, config.memory_budget_bytes as usize),

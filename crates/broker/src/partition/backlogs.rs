@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use tidelog_fair::Party;
 use tidelog_group::progress::FirstRecord;
-use tidelog_group::starts::{Lookup, Reader, Start};
+use tidelog_group::starts::{Lookup, Reader, Start, TurnRequest};
 use tidelog_record::BatchHeader;
 use tidelog_types::{Isolation, Offset, SkipReason, TopicIdPartition, UNKNOWN_APPEND_MS};
 use tokio::time::{Instant, timeout_at};
@@ -26,23 +26,33 @@ const MAX_LOOKUPS: usize = 2;
 const LOOKUP_TIME: Duration = Duration::from_millis(500);
 
 impl ReplicaManager {
-    /// Notes that a reader may be about to start in these partitions.
+    /// Notes that a reader may be about to start in these partitions, by a call from this port.
     pub(crate) fn expect_starts(
         &self,
-        reader: Reader,
+        (reader, port): (Reader, u16),
         partitions: impl IntoIterator<Item = (TopicIdPartition, Lookup)>,
     ) {
         let (reader, now) = (Arc::new(reader), self.context.now());
         let mut starts = self.context.starts.lock();
         for partition in partitions {
-            starts.expect(&reader, partition, now);
+            starts.expect((&reader, port), partition, now);
         }
+    }
+
+    /// Returns false if the group must wait for its turn. An empty log needs none, since all of its
+    /// readers start at the same offset.
+    pub(crate) fn take_turn(&self, mut request: TurnRequest) -> bool {
+        request.partitions.retain(|id| {
+            self.partition(*id)
+                .is_some_and(|own| own.tiers().log_start < own.status().log_end)
+        });
+        self.context.starts.lock().take_turn(&request, self.context.now())
     }
 
     /// Notes the offsets of a fetch, which are a start if one is expected.
     pub(crate) fn note_fetch(
         &self,
-        reader: impl FnOnce() -> Reader,
+        (reader, port): (impl FnOnce() -> Reader, u16),
         offsets: impl IntoIterator<Item = (TopicIdPartition, Offset)>,
     ) {
         let log = |id| {
@@ -51,7 +61,7 @@ impl ReplicaManager {
         };
         let mut starts = self.context.starts.lock();
         if !starts.is_empty() {
-            starts.fetched(&reader(), offsets, self.context.now(), log);
+            starts.fetched((&reader(), port), offsets, self.context.now(), log);
         }
     }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 use tidelog_cluster::image::ClusterImage;
-use tidelog_group::holds::Pressure;
+use tidelog_group::holds::{Demand, Pressure};
 use tidelog_group::progress::waits_for_groups;
 use tidelog_share::holds::{Holds, holders};
 use tidelog_types::{LeaderEpoch, Offset, QueueId, TopicIdPartition};
@@ -24,8 +24,8 @@ pub struct HoldQuestion {
     /// The records below this offset are older than `retention.ms`.
     pub until: Offset,
     pub queues: Vec<QueueId>,
-    /// Set if groups count, with the pressure that decides which of them do.
-    pub groups: Option<Pressure>,
+    /// Set if groups count, with the pressure that decides which of them do, and its limit.
+    pub groups: Option<(Pressure, Offset)>,
     pub(super) number: u64,
 }
 
@@ -46,7 +46,7 @@ pub(crate) struct RetentionHolds {
     /// it.
     pub(super) held: Mutex<BTreeMap<TopicIdPartition, (Offset, Pressure)>>,
     /// The partitions whose groups must give way now.
-    pub(super) pressed: Mutex<BTreeMap<TopicIdPartition, Pressure>>,
+    pub(super) pressed: Mutex<BTreeMap<TopicIdPartition, Demand>>,
     /// The latest metadata, and the way to the coordinators. Unset on a broker without queues.
     queues: OnceLock<(watch::Receiver<Arc<ClusterImage>>, mpsc::Sender<HoldQuestion>)>,
 }
@@ -63,8 +63,8 @@ impl RetentionHolds {
         Some(Arc::clone(&self.queues.get()?.0.borrow()))
     }
 
-    /// Returns the pressure on a partition's groups, if its retention waits for groups at all.
-    pub(super) fn pressure_on(&self, id: TopicIdPartition) -> Option<Pressure> {
+    /// Returns the demand on a partition's groups, if its retention waits for groups at all.
+    pub(super) fn demand_on(&self, id: TopicIdPartition) -> Option<Demand> {
         let image = self.image()?;
         let waits = image
             .topic(id.topic_id)
@@ -107,7 +107,7 @@ impl RetentionHolds {
         answers: &mut MutexGuard<'_, Holds>,
         partition: TopicIdPartition,
         epoch: LeaderEpoch,
-        (until, groups): (Offset, Option<Pressure>),
+        (until, groups): (Offset, Option<(Pressure, Offset)>),
     ) -> Offset {
         let Some((images, questions)) = self.queues.get() else {
             return Offset::MAX;
@@ -117,14 +117,17 @@ impl RetentionHolds {
         if self.keeps_backlog(&image, partition, epoch, &queues) {
             return Offset::ZERO;
         }
-        let groups = groups.filter(|pressure| *pressure < Pressure::Short);
-        if groups.is_none() {
-            self.held.lock().remove(&partition);
-        }
+        let (groups, limit) = match groups {
+            Some((Pressure::Short, limit)) => {
+                self.held.lock().insert(partition, (until, Pressure::Short));
+                (None, limit)
+            }
+            groups => (groups, Offset::MAX),
+        };
         if queues.is_empty() && groups.is_none() {
-            return Offset::MAX;
+            return limit;
         }
-        answers.take(partition, epoch, &queues).unwrap_or_else(|| {
+        let lowest = answers.take(partition, epoch, &queues).unwrap_or_else(|| {
             let number = answers.ask(partition, epoch, queues.clone());
             let _ = questions.try_send(HoldQuestion {
                 partition,
@@ -134,6 +137,7 @@ impl RetentionHolds {
                 number,
             });
             Offset::ZERO
-        })
+        });
+        lowest.min(limit)
     }
 }

@@ -17,10 +17,12 @@ use std::time::Duration;
 
 use tidelog_archive::tier::{Change, DiskState};
 use tidelog_cluster::image::{ClusterImage, TopicImage};
-use tidelog_group::holds::{Disk, HeldLog, Needs, Pressure};
+use tidelog_group::holds::{Demand, Disk, HeldLog, Needs, Pressure};
+use tidelog_group::progress::waits_for_groups;
 use tidelog_replica::Progress;
 use tidelog_replica::retention::{
     ExpiredRange, INTERVALS_PER_CHECK, Moment, NextCheck, Plan, Policy, Reason, plan_with_hold,
+    start_for_size,
 };
 use tidelog_replica::retention_check::{Check, Starts};
 use tidelog_types::advice::Explanation;
@@ -48,8 +50,6 @@ const ROUND_PAUSE: Duration = Duration::from_secs(10);
 const RETRY_MS: i64 = 10_000;
 /// Further delay of the next check while retention rests, in milliseconds.
 const REST_MS: i64 = 50_000;
-/// A disk is short once a fifth of it is left above its reserve, but at most this many bytes.
-const HEADROOM_BYTES: u64 = 4 * 1024 * 1024 * 1024;
 /// Minimum interval between log lines about deletions.
 const LOG_INTERVAL: Duration = Duration::from_mins(1);
 
@@ -182,20 +182,20 @@ impl ReplicaManager {
     ) -> Vec<HeldLog> {
         let mut held = self.context.retention.holds.held.lock();
         held.retain(|id, _| {
-            image
-                .partition(*id)
-                .is_some_and(|known| known.leader == Some(self.context.local))
+            let (topic, known) = (image.topic(id.topic_id), image.partition(*id));
+            topic.is_some_and(|topic| waits_for_groups(image, topic))
+                && known.is_some_and(|known| known.leader == Some(self.context.local))
         });
-        let all: Vec<_> = held
-            .iter()
-            .map(|(id, (_, yields_at))| (*id, *yields_at))
-            .collect();
+        let all = held.clone();
         drop(held);
-        let describe = |(partition, yields_at): (TopicIdPartition, Pressure)| {
+        let describe = |(partition, (until, yields_at)): (TopicIdPartition, (Offset, Pressure))| {
+            let own = self
+                .partition(partition)
+                .filter(|own| own.tiers().log_start < until)?;
             Some(HeldLog {
                 partition,
                 replicas: image.partition(partition)?.replicas.clone(),
-                size_bytes: self.partition(partition)?.size_bytes(),
+                size_bytes: own.size_bytes(),
                 yields_at,
                 is_evictable: image
                     .archive(partition)
@@ -211,7 +211,7 @@ impl ReplicaManager {
     }
 
     /// Makes the groups of these partitions give way, until the next call.
-    pub(crate) fn press(&self, pressed: BTreeMap<TopicIdPartition, Pressure>) {
+    pub(crate) fn press(&self, pressed: BTreeMap<TopicIdPartition, Demand>) {
         let holds = &self.context.retention.holds;
         let ids: Vec<_> = pressed.keys().copied().collect();
         *holds.pressed.lock() = pressed;
@@ -238,15 +238,10 @@ impl ReplicaManager {
         self.context.hooks.disk().state()
     }
 
-    /// Like [`Self::disk`], and judges whether the disk is close to refusing produces.
+    /// Like [`Self::disk`], and judges whether the disk has room for the records of groups.
     pub(crate) fn room(&self) -> Option<Disk> {
         let disk = self.disk()?;
-        let headroom = (disk.total_bytes / 5).min(HEADROOM_BYTES).max(disk.reserve_bytes);
-        Some(Disk {
-            total_bytes: disk.total_bytes,
-            free_bytes: disk.free_bytes,
-            is_short: disk.free_bytes.saturating_sub(disk.reserve_bytes) < headroom,
-        })
+        Some(Disk::new(disk.total_bytes, disk.free_bytes, disk.reserve_bytes))
     }
 
     /// Returns the bytes that retention has deleted on this broker.
@@ -347,7 +342,10 @@ impl Partition {
     ) -> Result<Plan, Refusal> {
         let holds = &self.context.retention.holds;
         let mut answers = holds.answers.lock();
-        let groups = holds.pressure_on(self.id());
+        let groups = holds.demand_on(self.id()).map(|demand| {
+            let limit = start_for_size(log, bounds.offsets.log_start, demand.size_bytes);
+            (demand.pressure, limit)
+        });
         let hold = |until| holds.lowest_needed(&mut answers, self.id(), bounds.leader_epoch, (until, groups));
         let plan = plan_with_hold(log, bounds.offsets, policy, moment, hold);
         let retention = &self.context.retention;
@@ -376,8 +374,8 @@ impl Partition {
             self.trim(bounds.leader_epoch, expired.log_start)?;
             *self.start_reason.lock() = match groups.filter(|_| expired.reason == Reason::Time) {
                 None => SkipReason::Retention,
-                Some(Pressure::None) => SkipReason::Unused,
-                Some(Pressure::Tight | Pressure::Short) => SkipReason::NoRoom,
+                Some((Pressure::None, _)) => SkipReason::Unused,
+                Some((Pressure::Tight | Pressure::Short, _)) => SkipReason::NoRoom,
             };
         }
         Ok(plan)

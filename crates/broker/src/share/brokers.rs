@@ -91,6 +91,9 @@ impl Brokers {
             Call::Starts(partitions) => {
                 std::future::ready(Ok(Answer::Starts(self.replicas.starts_in(&partitions)))).boxed()
             }
+            Call::Turn(request) => {
+                std::future::ready(Ok(Answer::HasTurn(self.replicas.take_turn(request)))).boxed()
+            }
             Call::Waiting(positions) => {
                 let replicas = Arc::clone(&self.replicas);
                 Box::pin(async move { Ok(Answer::Waiting(replicas.backlogs(positions).await)) })

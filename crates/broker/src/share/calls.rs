@@ -6,7 +6,7 @@ use bytes::Bytes;
 use tidelog_cluster::ids::BrokerIncarnation;
 use tidelog_group::holds::{Disk, Needs};
 use tidelog_group::progress::FirstRecord;
-use tidelog_group::starts::Start;
+use tidelog_group::starts::{Start, TurnRequest};
 use tidelog_record::{HeaderRef, NewRecord};
 use tidelog_share::dispatch::Coverage;
 use tidelog_share::scan::{Scan, ScanResult};
@@ -41,6 +41,8 @@ pub(super) enum Call {
     GroupNeeds(Vec<TopicIdPartition>, i64),
     /// Asks a broker for its notes of where readers have started in these partitions.
     Starts(BTreeSet<TopicIdPartition>),
+    /// Asks a leader to note a reader's next starts with a group.
+    Turn(TurnRequest),
     /// Asks a leader for the first record from each offset on, and why its log start last rose.
     Waiting(Vec<(TopicIdPartition, Offset)>),
     /// Asks for the room on a broker's disk.
@@ -67,6 +69,7 @@ pub(super) enum Answer {
     /// The coordinators that have answered, and one entry for each partition of the call.
     GroupNeeds(Vec<PartitionIndex>, Vec<Needs>),
     Starts(Vec<Start>),
+    HasTurn(bool),
     Waiting(Vec<Backlog>),
     Disk(Disk),
 }

@@ -1,18 +1,19 @@
 //! The calls about consumer groups: to their coordinators, and on their behalf to leaders.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
 use tidelog_cluster::image::ClusterImage;
 use tidelog_group::holds::{Disk, Needs};
-use tidelog_group::starts::Start;
+use tidelog_group::starts::{Reader, Start, TurnRequest};
 use tidelog_types::limits::CONSUMER_OFFSETS_PARTITIONS;
 use tidelog_types::{
     BrokerId, ErrorCode, GroupId, Offset, PartitionIndex, Refusal, TopicId, TopicIdPartition,
     coordinator_partition,
 };
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::brokers::Brokers;
 use super::calls::{Answer, Backlog, Call};
@@ -25,6 +26,8 @@ const GROUP_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 /// Time that a broker gets for an answer that the next round can ask for again.
 const BRIEF_TIMEOUT: Duration = Duration::from_secs(1);
+/// Pause before a leader is asked for a turn again.
+const TURN_PAUSE: Duration = Duration::from_millis(50);
 const STARTS_PER_CALL: usize = 5_000;
 
 impl Brokers {
@@ -47,7 +50,7 @@ impl Brokers {
 
     /// Returns the lowest offsets that consumer groups have yet to read in each partition. It takes
     /// one call for each broker, and fails unless every group coordinator answers.
-    pub(super) async fn group_needs(&self, partitions: &[TopicIdPartition]) -> Result<Vec<Needs>, Refusal> {
+    pub(crate) async fn group_needs(&self, partitions: &[TopicIdPartition]) -> Result<Vec<Needs>, Refusal> {
         let asking = async {
             loop {
                 if let Some(needs) = self.group_needs_once(partitions).await {
@@ -100,17 +103,51 @@ impl Brokers {
         (starts, is_whole)
     }
 
+    /// Gets a group's turn at the leaders of these partitions, and waits for it `until` then. They
+    /// are asked in the order of their ids, so that no two groups wait for each other.
+    pub(crate) async fn take_turn(
+        &self,
+        (group, reader): (&GroupId, &Arc<Reader>),
+        partitions: &[TopicIdPartition],
+        until: Instant,
+    ) {
+        for (leader, partitions) in self.by_leader(partitions.iter().copied(), |id| *id) {
+            loop {
+                let request = TurnRequest {
+                    group: group.clone(),
+                    reader: Arc::clone(reader),
+                    partitions: partitions.clone(),
+                    may_wait: Instant::now() < until,
+                };
+                if self.call_briefly(leader, Call::Turn(request)).await != Some(Answer::HasTurn(false)) {
+                    break;
+                }
+                sleep(TURN_PAUSE).await;
+            }
+        }
+    }
+
+    /// Groups items by the leader of their partition. Those without one are left out.
+    fn by_leader<T>(
+        &self,
+        items: impl IntoIterator<Item = T>,
+        partition: impl Fn(&T) -> TopicIdPartition,
+    ) -> BTreeMap<BrokerId, Vec<T>> {
+        let (image, mut by_leader) = (self.metadata.image(), BTreeMap::<_, Vec<_>>::new());
+        for item in items {
+            if let Some(leader) = image.partition(partition(&item)).and_then(|known| known.leader) {
+                by_leader.entry(leader).or_default().push(item);
+            }
+        }
+        by_leader
+    }
+
     /// Asks the leaders for the first record from each position on. A silent one is left out.
     pub(crate) async fn backlogs(
         &self,
         positions: impl IntoIterator<Item = (TopicIdPartition, Offset)>,
     ) -> BTreeMap<(TopicIdPartition, Offset), Backlog> {
-        let (image, mut by_leader) = (self.metadata.image(), BTreeMap::<_, Vec<_>>::new());
-        for position in positions {
-            if let Some(leader) = image.partition(position.0).and_then(|known| known.leader) {
-                by_leader.entry(leader).or_default().push(position);
-            }
-        }
+        let by_leader = self.by_leader(positions, |(id, _)| *id);
         let calls = by_leader.into_iter().map(|(leader, positions)| async move {
             match self
                 .call_briefly(leader, Call::Waiting(positions.clone()))

@@ -61,6 +61,7 @@ pub(super) fn call_to(call: Call) -> WireCall {
         Call::Waiting(positions) => WireCall::Waiting(peer::ShareRanges {
             ranges: positions.into_iter().map(groups::position_to).collect(),
         }),
+        Call::Turn(request) => WireCall::Turn(groups::turn_to(request)),
         Call::Disk => WireCall::Disk(true),
         Call::TrimFinished(partition) => WireCall::TrimFinished(partition_to(partition)),
         Call::StoredBytes => WireCall::StoredBytes(true),
@@ -99,6 +100,7 @@ pub(super) fn call_from(call: WireCall) -> Option<Call> {
                 .map(groups::position_from)
                 .collect::<Option<_>>()?,
         ),
+        WireCall::Turn(request) => Call::Turn(groups::turn_from(request)?),
         WireCall::Disk(_) => Call::Disk,
         WireCall::TrimFinished(partition) => Call::TrimFinished(partition_from(&partition)?),
         WireCall::StoredBytes(_) => Call::StoredBytes,
@@ -146,11 +148,12 @@ pub(super) fn answer_to(answer: Result<Answer, Refusal>) -> WireAnswer {
             WireAnswer::GroupNeeds(groups::needs_to(&coordinators, &needs))
         }
         Ok(Answer::Starts(starts)) => WireAnswer::Starts(peer::ShareStarts {
-            starts: starts.into_iter().map(groups::start_to).collect(),
+            starts: starts.iter().map(groups::start_to).collect(),
         }),
         Ok(Answer::Waiting(all)) => WireAnswer::Waiting(peer::ShareWaitingList {
             partitions: all.into_iter().map(groups::backlog_to).collect(),
         }),
+        Ok(Answer::HasTurn(has_turn)) => WireAnswer::HasTurn(has_turn),
         Ok(Answer::Disk(disk)) => WireAnswer::Disk(groups::disk_to(disk)),
     }
 }
@@ -189,6 +192,7 @@ pub(super) fn answer_from(answer: Option<WireAnswer>) -> Result<Answer, Refusal>
         WireAnswer::Waiting(list) => Some(Answer::Waiting(
             list.partitions.into_iter().map(groups::backlog_from).collect(),
         )),
+        WireAnswer::HasTurn(has_turn) => Some(Answer::HasTurn(has_turn)),
         WireAnswer::Disk(disk) => Some(Answer::Disk(groups::disk_from(disk))),
         reply => replies::from(reply).map(Answer::Decision),
     };

@@ -281,23 +281,10 @@ impl<'a> Draft<'a> {
     /// are revoked. Then members with nothing left to release get their free target partitions.
     pub(super) fn reconcile(&mut self) {
         self.concerns_all = true;
-        let members: Vec<MemberId> = self.group.members().map(|(member, _)| member.clone()).collect();
+        let members = self.member_ids();
         for member in &members {
-            let (current, target) = (self.group.current(member), self.group.target(member));
-            if !current.assigned.is_subset(&target) {
-                let kept = current.assigned.intersection(&target).copied().collect();
-                let excess = current.assigned.difference(&target);
-                let revoking = current.revoking.iter().chain(excess).copied().collect();
-                self.put_current(
-                    member,
-                    CurrentAssignment {
-                        assigned: Arc::new(kept),
-                        revoking: Arc::new(revoking),
-                        epoch: current.epoch,
-                        previous_epoch: current.previous_epoch,
-                    },
-                );
-            }
+            let target = self.group.target(member);
+            self.revoke(member, |partition| !target.contains(partition));
         }
         for member in &members {
             self.advance(member);
@@ -306,6 +293,39 @@ impl<'a> Draft<'a> {
             self.group.has_single_owners() || mutant::is_on(Mutant::AssignBeforeRevoked),
             "a partition of group {} would have two owners (G14)",
             self.id
+        );
+    }
+
+    /// Revokes partitions that stay in their owners' targets. They return in a new epoch.
+    pub(super) fn take_back(&mut self, partitions: &BTreeSet<TopicIdPartition>) {
+        for member in self.member_ids() {
+            self.revoke(&member, |partition| partitions.contains(partition));
+        }
+        if self.has_records() {
+            self.concerns_all = true;
+            self.raise_epoch(false);
+        }
+    }
+
+    fn member_ids(&self) -> Vec<MemberId> {
+        self.group.members().map(|(member, _)| member.clone()).collect()
+    }
+
+    /// Makes a member release those of its partitions for which `is_lost` holds.
+    fn revoke(&mut self, member: &MemberId, is_lost: impl Fn(&TopicIdPartition) -> bool) {
+        let current = self.group.current(member);
+        if !current.assigned.iter().any(&is_lost) {
+            return;
+        }
+        let (mut revoking, kept): (BTreeSet<_>, _) = current.assigned.iter().copied().partition(is_lost);
+        revoking.extend(current.revoking.iter());
+        self.put_current(
+            member,
+            CurrentAssignment {
+                assigned: Arc::new(kept),
+                revoking: Arc::new(revoking),
+                ..*current
+            },
         );
     }
 

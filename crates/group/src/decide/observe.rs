@@ -1,10 +1,13 @@
 //! Stores what the partitions' leaders have seen of a group.
 
+use std::collections::BTreeSet;
+
 use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{GroupId, Offset, SkipReason, TopicIdPartition};
 
-use super::Context;
+use super::draft::Draft;
 use super::uses::Uses;
+use super::{Context, classic};
 use crate::command::{Decision, Effect, Observation, Reply};
 use crate::ids::RequestId;
 use crate::positions::{Position, Positions};
@@ -17,12 +20,30 @@ pub(super) fn decide(
     observations: &[Observation],
 ) -> Decision {
     let is_known = context.topics.has_positions && context.state.group(group).is_some();
+    let observations = if is_known { observations } else { &[] };
+    let mut decision = restart(context, group, observations);
     let reply = Reply::Deleted(Ok(()));
-    Decision {
-        records: records(context, group, if is_known { observations } else { &[] }),
-        effects: vec![Effect::Reply { request, reply }],
-        ..Decision::default()
+    decision.records.extend(records(context, group, observations));
+    decision.effects.push(Effect::Reply { request, reply });
+    decision
+}
+
+/// Takes partitions from their owners, who then get them again. A classic group rebalances instead.
+fn restart(context: Context<'_>, group: &GroupId, observations: &[Observation]) -> Decision {
+    let partitions = observations.iter().filter_map(|observation| match observation {
+        Observation::Restart(partition) => Some(*partition),
+        _ => None,
+    });
+    let partitions: BTreeSet<_> = partitions.collect();
+    if partitions.is_empty() {
+        return Decision::default();
     }
+    if context.classic.with_members(group).is_some() {
+        return classic::rebalance(context, group);
+    }
+    let mut draft = Draft::new(context, group);
+    draft.take_back(&partitions);
+    draft.finish()
 }
 
 fn records(context: Context<'_>, group: &GroupId, observations: &[Observation]) -> Vec<Record> {
@@ -30,19 +51,28 @@ fn records(context: Context<'_>, group: &GroupId, observations: &[Observation]) 
     let (mut records, mut uses) = (Vec::new(), Uses::new(context, &positions));
     for observation in observations {
         let (partition, value) = match observation {
-            &Observation::Began(partition, offset) => {
+            &(Observation::Began(partition, offset) | Observation::BeganAlone(partition, offset)) => {
+                let Some(name) = context.topics.name(partition.topic_id) else {
+                    continue;
+                };
+                let reads_topic = match observation {
+                    // Without this record, the group has given up the topic since.
+                    Observation::Began(..) => context.state.topic_use(group, name).is_some(),
+                    _ => positions.has_committed && uses.edit(name).is_some(),
+                };
                 let more_bytes = OFFSET_BYTES * (records.len() + 1);
                 let shares = context.state.shares();
                 let has_room = shares.admits_assignment(context.config.max_bytes, group, more_bytes);
                 (
                     partition,
-                    began(context, &positions, partition, offset).filter(|_| has_room),
+                    began(context, &positions, partition, offset).filter(|_| reads_topic && has_room),
                 )
             }
             &Observation::LogStart(partition, start, reason) => (
                 partition,
                 raised(context, &positions, &mut uses, (partition, start), reason),
             ),
+            Observation::Restart(_) => continue,
             Observation::Jumped(name, reason, count) => {
                 uses.skip(name, *reason, *count);
                 continue;
@@ -73,13 +103,10 @@ fn began(
     partition: TopicIdPartition,
     offset: Offset,
 ) -> Option<CommittedOffset> {
-    let Context { state, topics, .. } = context;
-    // Without this record, the group has given up the topic since.
-    state.topic_use(positions.group, topics.name(partition.topic_id)?)?;
     let replaces = |old: &CommittedOffset| {
         old.is_observed && (offset < old.offset || (offset > old.offset && !positions.has_committed))
     };
-    let is_wanted = match state.offset(positions.group, partition) {
+    let is_wanted = match context.state.offset(positions.group, partition) {
         Some(old) => replaces(old),
         None => positions.of(partition) == Position::Unknown,
     };

@@ -260,6 +260,14 @@ fn classic_group_rebalances_for_a_new_topic_and_drops_stale_commits() {
 }
 
 #[test]
+fn classic_members_rejoin_when_a_round_asks_for_it() {
+    let mut bench = Bench::with_classic_member();
+    assert_eq!(bench.beat(1, 1), None);
+    bench.observe(&[Observation::Restart(p(1, 0))]);
+    assert_eq!(bench.beat(1, 1), Some(ErrorCode::RebalanceInProgress));
+}
+
+#[test]
 fn member_loses_its_positions_also_if_the_topic_is_replaced_during_a_rebalance() {
     let mut bench = Bench::with_classic_member();
     bench.classic(1, again(1));

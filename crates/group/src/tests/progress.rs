@@ -169,6 +169,7 @@ fn jump_counts_once_and_only_with_a_note_of_the_owner() {
             log_start: Offset(50),
             reason: SkipReason::Trim,
         }),
+        turn: None,
     };
     let passage = rounds.run(0).passages.remove(0);
     assert_eq!(passage.skips(&[note("other")]), []);

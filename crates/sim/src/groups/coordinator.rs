@@ -6,15 +6,16 @@ use std::sync::Arc;
 
 use tidelog_cluster::ClusterImage;
 use tidelog_coordinator::Machine as _;
+use tidelog_group::assigners::Assigners;
 use tidelog_group::beginnings::Beginnings;
 use tidelog_group::positions::{Owner, Position};
 use tidelog_group::progress::Tracker;
-use tidelog_group::starts::Reader;
+use tidelog_group::starts::{Reader, TurnRequest};
 use tidelog_group::{
     Command, Coordinator, Effect, GroupConfig, MemberEpoch, MemberId, Observation, OffsetToCommit, Record,
     Reply, RequestId, Topics,
 };
-use tidelog_types::{GroupId, LeaderEpoch, Offset, Refusal, TopicIdPartition, TopicName};
+use tidelog_types::{GroupId, LeaderEpoch, Offset, TopicIdPartition, TopicName};
 
 use super::leaders::Leaders;
 
@@ -38,6 +39,7 @@ pub(super) struct GroupBroker {
     /// The unanswered requests, and the replies that their clients have not taken.
     replies: BTreeMap<RequestId, Option<Reply>>,
     beginnings: Beginnings,
+    pub(super) assigners: Assigners,
     tracker: Tracker,
     /// The log starts that were returned for new partitions to a consumer without membership. The
     /// real broker does not count the records before them.
@@ -66,6 +68,7 @@ impl GroupBroker {
             requests: 0,
             replies: BTreeMap::new(),
             beginnings: Beginnings::default(),
+            assigners: Assigners::default(),
             tracker: Tracker::default(),
             uncounted: BTreeMap::new(),
         };
@@ -90,6 +93,7 @@ impl GroupBroker {
         self.log.iter().for_each(|record| self.machine.replay(record));
         self.machine.start(Offset(self.log.len() as u64), leaders.now);
         (self.beginnings, self.tracker) = (Beginnings::default(), Tracker::default());
+        self.assigners = Assigners::default();
         self.replies.clear();
     }
 
@@ -153,28 +157,46 @@ impl GroupBroker {
         }
     }
 
-    /// Answers a Kafka client's OffsetFetch. Partitions without an offset are left out.
+    /// Answers a Kafka client's OffsetFetch. Partitions without an offset are left out. Returns
+    /// `None` if the client is refused, or must wait for its turn.
     pub(super) fn offsets(
         &mut self,
-        leaders: &Leaders,
+        leaders: &mut Leaders,
         group: &GroupId,
         (member, reader): (Option<&(MemberId, MemberEpoch)>, &Arc<Reader>),
         wanted: &[TopicIdPartition],
-    ) -> Result<BTreeMap<TopicIdPartition, EpochOffset>, Refusal> {
+    ) -> Option<BTreeMap<TopicIdPartition, EpochOffset>> {
         let now = leaders.now;
         let positions = self.machine.positions(group, now.wall_ms);
         let is_missing = |id: &TopicIdPartition| {
-            positions.of(*id) == Position::Unknown && self.beginnings.is_missing(group, *id)
+            positions.of(*id) == Position::Unknown
+                && (self.beginnings.is_missing(group, *id) || self.assigners.is_missing(group, *id))
         };
         if positions.has_committed && wanted.iter().any(is_missing) {
             self.store_beginnings(leaders);
         }
-        self.machine.offsets(group, member, Some(wanted))?;
+        self.machine.offsets(group, member, Some(wanted)).ok()?;
         let positions = self.machine.positions(group, now.wall_ms);
         let owned = positions.owners(|owner: &Owner| match member {
             Some((member, _)) => owner.member == *member,
             None => *owner.client_id == *reader.client_id && owner.host == reader.host,
         });
+        let mut unknown = wanted.to_vec();
+        unknown.retain(|id| positions.of(*id) == Position::Unknown);
+        let known = self.machine.committed().group(group);
+        if known.is_none_or(|known| known.member_count() == 0) {
+            self.assigners.expect(group, reader, &unknown, now.monotonic);
+        }
+        unknown.retain(|id| owned.contains_key(id));
+        let turn = TurnRequest {
+            group: group.clone(),
+            reader: Arc::clone(reader),
+            partitions: unknown,
+            may_wait: true,
+        };
+        if !leaders.starts.take_turn(&turn, now.monotonic) {
+            return None;
+        }
         let (mut found, mut raised) = (BTreeMap::new(), Vec::new());
         for &id in wanted {
             let (position, is_owned) = (positions.of(id), owned.contains_key(&id));
@@ -208,7 +230,7 @@ impl GroupBroker {
         }
         self.raised_offsets += raised.len() as u64;
         self.observe(leaders, group, raised);
-        Ok(found)
+        Some(found)
     }
 
     /// Moves an empty group's offset, as an operator's tool does. Returns false if that is refused.
@@ -254,9 +276,15 @@ impl GroupBroker {
 
     fn store_beginnings(&mut self, leaders: &Leaders) {
         let now = leaders.now.monotonic;
-        let starts = leaders
-            .starts
-            .collect(&self.beginnings.wanted(now), now, usize::MAX);
+        let wanted = &self.beginnings.wanted(now) | &self.assigners.wanted();
+        let starts = leaders.starts.collect(&wanted, now, usize::MAX);
+        for (group, found) in self.assigners.find(&starts, now) {
+            let began = found
+                .iter()
+                .map(|&(id, offset)| Observation::BeganAlone(id, offset));
+            self.observe(leaders, &group, began.collect());
+            self.assigners.stored(&group, &found);
+        }
         for (group, found) in self.beginnings.find(&starts, now) {
             let began = found.iter().map(|&(id, offset)| Observation::Began(id, offset));
             self.observe(leaders, &group, began.collect());

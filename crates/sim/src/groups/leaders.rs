@@ -9,11 +9,11 @@ use tidelog_cluster::command::{
 use tidelog_cluster::configs::RETENTION_MS;
 use tidelog_cluster::{BrokerIncarnation, ClusterImage, Command, FeatureLevel, MetadataIndex, decide};
 use tidelog_coordinator::Now;
-use tidelog_group::holds::{Disk, HeldLog, Needs, Pressure, give_way};
+use tidelog_group::holds::{Demand, Disk, HeldLog, Needs, Pressure, give_way};
 use tidelog_group::progress::{self, Logs, waits_for_groups};
 use tidelog_group::starts::Starts;
 use tidelog_history::account::{RecordId, Retention, WEEK};
-use tidelog_replica::retention::{Moment, Policy, plan_with_hold};
+use tidelog_replica::retention::{Moment, Policy, plan_with_hold, start_for_size};
 use tidelog_replica::{EpochCache, LeaderProgress};
 use tidelog_types::{
     BrokerEpoch, BrokerId, ClusterId, DirectoryId, EpochEntry, LeaderEpoch, LogInterval, LogIntervals,
@@ -272,8 +272,8 @@ impl Leaders {
         let expiries = self.logs.iter_mut().filter_map(|(id, log)| {
             let topic = self.image.topic(id.topic_id)?;
             let (kept_ms, waits) = (topic.configs.kept_ms()?, waits_for_groups(&self.image, topic));
-            let pressure = waits.then(|| pressed.get(id).copied().unwrap_or_default());
-            let log_start = expire(log, (kept_ms, self.now.wall_ms), pressure, || needs(*id))?;
+            let demand = waits.then(|| pressed.get(id).copied().unwrap_or_default());
+            let log_start = expire(log, (kept_ms, self.now.wall_ms), demand, || needs(*id))?;
             let chosen = Retention::Chosen(Duration::from_millis(kept_ms.unsigned_abs()));
             let has_default = kept_ms == WEEK.as_millis() as i64;
             Some(Expiry {
@@ -292,11 +292,11 @@ impl Leaders {
     }
 }
 
-/// Checks one log, and returns its new start. `pressure` is set if its retention waits for groups.
+/// Checks one log, and returns its new start. `demand` is set if its retention waits for groups.
 fn expire(
     log: &mut Log,
     (kept_ms, now_ms): (i64, i64),
-    pressure: Option<Pressure>,
+    demand: Option<Demand>,
     needs: impl FnOnce() -> Needs,
 ) -> Option<Offset> {
     let bounds = LeaderProgress {
@@ -314,6 +314,12 @@ fn expire(
     };
     let intervals = log.intervals();
     log.yields_at = None;
+    let pressure = demand.map(|one| {
+        (
+            one.pressure,
+            start_for_size(&intervals, log.start, one.size_bytes),
+        )
+    });
     let hold = |until| {
         pressure.map_or(Offset::MAX, |pressure| {
             let needs = needs();
@@ -326,8 +332,8 @@ fn expire(
         .log_start;
     let reason = match pressure {
         None => SkipReason::Retention,
-        Some(Pressure::None) => SkipReason::Unused,
-        Some(Pressure::Tight | Pressure::Short) => SkipReason::NoRoom,
+        Some((Pressure::None, _)) => SkipReason::Unused,
+        Some((Pressure::Tight | Pressure::Short, _)) => SkipReason::NoRoom,
     };
     log.trim(start, reason);
     Some(start)

@@ -41,13 +41,19 @@ const fn library(name: &'static str, protocol: Protocol, commits: Commits, has_e
     }
 }
 
+pub(super) const LIBRDKAFKA: Library = library("librdkafka", Protocol::Classic, Commits::Delivered, true);
+pub(super) const LIBRDKAFKA_848: Library =
+    library("librdkafka-848", Protocol::Consumer, Commits::Delivered, true);
+pub(super) const LIBRDKAFKA_ASSIGN: Library =
+    library("librdkafka-assign", Protocol::Assign, Commits::Delivered, true);
+
 pub(super) const LIBRARIES: [Library; 8] = [
     library("java", Protocol::Classic, Commits::All, true),
-    library("librdkafka", Protocol::Classic, Commits::Delivered, true),
+    LIBRDKAFKA,
     library("cooperative", Protocol::Sticky, Commits::All, false),
     library("sarama", Protocol::Classic, Commits::Delivered, false),
     library("aiokafka", Protocol::Classic, Commits::All, false),
-    library("librdkafka-848", Protocol::Consumer, Commits::Delivered, true),
+    LIBRDKAFKA_848,
     library("java-assign", Protocol::Assign, Commits::All, true),
     library("console", Protocol::Classic, Commits::Never, true),
 ];

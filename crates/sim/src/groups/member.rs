@@ -57,6 +57,7 @@ impl Member {
             reading: Reading {
                 program: program.clone(),
                 reader: Arc::new(reader),
+                is_prompt: false,
                 cursors: BTreeMap::new(),
             },
             is_hung: false,
@@ -299,6 +300,7 @@ impl Member {
             program,
             reader,
             cursors,
+            ..
         } = &self.reading;
         let owned = cursors.iter().filter_map(|(&(_, partition), cursor)| {
             let topic_id = cursor.assigned_id?;

@@ -14,6 +14,7 @@ mod coordinator;
 mod leaders;
 mod library;
 mod member;
+mod openings;
 mod reading;
 mod site;
 mod steps;
@@ -26,7 +27,7 @@ use crate::recorder::{Failure, FailureKind, Options, RunStats};
 /// Runs a seed of groups. Returns its counters, its events as text, and its failure.
 pub(crate) fn run(seed: u64, options: Options) -> (RunStats, Vec<String>, Option<Failure>) {
     let (mut story, mut outcome) = (Story::new(seed, options), Ok(()));
-    let failure = match panics::caught(|| outcome = story.live()).map(|()| outcome) {
+    let failure = match panics::caught(|| outcome = story.live(seed)).map(|()| outcome) {
         Ok(Ok(())) => None,
         Ok(Err((invariant, why))) => Some((FailureKind::Invariant(invariant), format!("{invariant}: {why}"))),
         Err(panic) => Some((FailureKind::Panic, panic)),

@@ -54,6 +54,8 @@ pub(super) struct Cursor {
 pub(super) struct Reading {
     pub(super) program: Program,
     pub(super) reader: Arc<Reader>,
+    /// True if it fetches from each partition at each poll.
+    pub(super) is_prompt: bool,
     pub(super) cursors: BTreeMap<NamedPartition, Cursor>,
 }
 
@@ -105,7 +107,7 @@ impl Reading {
         for (partition, cursor) in self.cursors.iter_mut().filter(|(_, cursor)| cursor.has_asked) {
             if let Some(id) = cursor
                 .resolve(partition, site)
-                .filter(|_| site.random.per_mille(700))
+                .filter(|_| self.is_prompt || site.random.per_mille(700))
             {
                 let fetch = Fetch {
                     program: &self.program,
@@ -132,9 +134,9 @@ impl Reading {
         }
         let wanted: Vec<_> = new.iter().filter_map(|(id, ..)| *id).collect();
         let group = &self.program.group;
-        let Ok(found) = site
+        let Some(found) = site
             .broker
-            .offsets(&site.leaders, group, (member, &self.reader), &wanted)
+            .offsets(&mut site.leaders, group, (member, &self.reader), &wanted)
         else {
             return;
         };
@@ -171,6 +173,11 @@ impl Reading {
         let mut offsets: Vec<_> = offsets.collect();
         if offsets.is_empty() {
             return;
+        }
+        if member.is_none() {
+            site.broker
+                .assigners
+                .committed(group, || Reader::clone(&self.reader));
         }
         let reply = site.broker.call(&site.leaders, |request| Command::Commit {
             request,
@@ -245,7 +252,7 @@ impl Fetch<'_> {
         if !(start..=end).contains(&offset) {
             let from = offset;
             site.leaders.starts.expect(
-                self.reader,
+                (self.reader, 0),
                 (id, Lookup::Refused(from)),
                 site.leaders.now.monotonic,
             );
@@ -286,7 +293,7 @@ impl Fetch<'_> {
             None => (log.end(), leaders.epoch(self.id)),
         };
         leaders.starts.expect(
-            self.reader,
+            (self.reader, 0),
             (self.id, Lookup::Found(offset)),
             leaders.now.monotonic,
         );
@@ -298,6 +305,6 @@ impl Fetch<'_> {
         let log = |id| leaders.logs.get(&id).map(|log| (log.start, log.reason));
         leaders
             .starts
-            .fetched(self.reader, [(self.id, offset)], leaders.now.monotonic, log);
+            .fetched((self.reader, 0), [(self.id, offset)], leaders.now.monotonic, log);
     }
 }

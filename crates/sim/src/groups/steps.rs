@@ -20,8 +20,9 @@ const YOUTH: Duration = Duration::from_mins(5);
 
 impl Story {
     /// Creates the first topics and groups.
-    pub(super) fn found(&mut self) -> Outcome {
+    pub(super) fn found(&mut self, seed: u64) -> Outcome {
         self.add_topic()?;
+        self.open(seed)?;
         self.add_topic()?;
         self.add_group()?;
         self.add_group()

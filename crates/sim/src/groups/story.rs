@@ -88,9 +88,9 @@ impl Story {
         }
     }
 
-    pub(super) fn live(&mut self) -> Outcome {
+    pub(super) fn live(&mut self, seed: u64) -> Outcome {
         self.site.leaders.create(&self.idle_topic, 1, None);
-        self.found()?;
+        self.found(seed)?;
         for _ in 0..STEPS {
             self.take_step()?;
             let seconds = self.site.random.pick(&[0, 0, 1, 3, 8, 20]);

@@ -28,7 +28,7 @@ pub fn switch_everywhere(mutant: Mutant) {
 
 impl Mutant {
     /// All defined mutants.
-    pub const ALL: [Self; 187] = [
+    pub const ALL: [Self; 190] = [
         Self::AcknowledgeBeforeSync,
         Self::CountUnsyncedLeader,
         Self::ResumeOldEpoch,
@@ -216,6 +216,9 @@ impl Mutant {
         Self::ForgetReset,
         Self::ForgetDeletedBacklog,
         Self::KeepStaleMember,
+        Self::IgnoreTurns,
+        Self::ForgetAssigner,
+        Self::LeaveBeginningUnseen,
     ];
 
     /// Returns the mutant's command-line name. Every name has the prefix `mutant:`, so
@@ -409,6 +412,9 @@ impl Mutant {
             Self::ForgetReset => "mutant:forget-reset",
             Self::ForgetDeletedBacklog => "mutant:forget-deleted-backlog",
             Self::KeepStaleMember => "mutant:keep-stale-member",
+            Self::IgnoreTurns => "mutant:ignore-turns",
+            Self::ForgetAssigner => "mutant:forget-assigner",
+            Self::LeaveBeginningUnseen => "mutant:leave-beginning-unseen",
         }
     }
 

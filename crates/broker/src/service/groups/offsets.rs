@@ -16,7 +16,7 @@ use tidelog_types::{
 };
 
 use super::rights::{self, known_partitions};
-use super::{AsMember, GroupService, MAX_REPLICATION_WAIT, NamedPartitions};
+use super::{AsMember, GroupService, MAX_REPLICATION_WAIT, NamedPartitions, resets};
 use crate::coordinator::{PendingReply, StateLog};
 use crate::service::access::Operation;
 use crate::service::audit::{Deed, Line, list};
@@ -42,6 +42,8 @@ pub struct GroupOffsets {
     /// The requested partitions without a position.
     unknown: Vec<TopicIdPartition>,
     has_committed: bool,
+    /// True if the caller may be a consumer that assigns its own partitions.
+    may_assign: bool,
 }
 
 pub(super) const fn id_of(offset: &NamedOffset) -> TopicIdPartition {
@@ -117,7 +119,8 @@ impl<L: StateLog> GroupService<L> {
         let failures = rights::take_unreadable(caller, &mut offsets, |one| (&one.topic, one.partition));
         let is_empty = offsets.is_empty();
         let mut deed = None;
-        if member.is_none() && permit.is_none() && !is_empty && self.resets.note(caller, group) {
+        let is_alone = member.is_none() && !is_empty;
+        if is_alone && permit.is_none() && self.resets.note(caller, group) {
             let new = offsets.iter().map(|one| {
                 let offset = one.offset.map_or("none".to_owned(), |offset| offset.to_string());
                 format!("{}-{}={offset}", one.topic, one.partition)
@@ -158,6 +161,9 @@ impl<L: StateLog> GroupService<L> {
         let pending = self
             .queue(group, |request| command(request).by(user), is_empty, failures)
             .await?;
+        if let Some(rounds) = self.rounds.as_ref().filter(|_| is_alone) {
+            rounds.note_assigner_commit(group, || caller.reader());
+        }
         Ok(PendingCommit {
             line: caller.audit(deed),
             ..pending
@@ -242,7 +248,7 @@ impl<L: StateLog> GroupService<L> {
         caller.authorize_group(Operation::Describe, &group)?;
         let named = wanted.iter().flatten().map(|named| &named.topic);
         let refused_topics = rights::undescribable(caller, named);
-        let _turn = self.reads.take(&caller.party(), 1).await;
+        let lease = self.reads.take(&caller.party(), 1).await;
         let restorable = self.restorable(wanted.as_deref().unwrap_or_default());
         let mut wanted = wanted.map(|wanted| self.resolve(&wanted)).transpose()?;
         if let Some(wanted) = &mut wanted {
@@ -277,9 +283,13 @@ impl<L: StateLog> GroupService<L> {
             }
         }
         self.confirm_coordinator(&group).await?;
+        drop(lease);
         if let Some(rounds) = &self.rounds {
+            if offsets.may_assign && !resets::is_tool(caller) {
+                rounds.expect_assigner(&group, &offsets.unknown, &query.reader);
+            }
             offsets.unknown.retain(|id| offsets.owned.contains(id));
-            rounds.expect_beginnings(&group, &offsets.unknown, caller.reader());
+            Box::pin(rounds.expect_beginnings(&group, &offsets.unknown, caller.reader())).await;
             let stored = offsets
                 .committed
                 .iter()
@@ -424,6 +434,11 @@ impl Query {
                 .collect(),
             unknown: with(Position::Unknown),
             has_committed: positions.has_committed,
+            may_assign: wanted.is_some()
+                && coordinator
+                    .committed()
+                    .group(group)
+                    .is_none_or(|known| known.member_count() == 0),
         })
     }
 }

@@ -12,13 +12,14 @@ use futures::StreamExt as _;
 use parking_lot::Mutex;
 use tidelog_cluster::level::SEVENTH;
 use tidelog_group::Observation;
+use tidelog_group::assigners::Assigners;
 use tidelog_group::beginnings::Beginnings;
 use tidelog_group::holds::{Pause, give_way};
 use tidelog_group::progress::{GroupPositions, Log, Logs, Passage, Report, Tracker};
-use tidelog_group::starts::Reader;
+use tidelog_group::starts::{Reader, TURN_TIME};
 use tidelog_metadata::Metadata;
 use tidelog_types::{GroupId, Isolation, Offset, Refusal, TopicIdPartition};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, Semaphore};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
@@ -39,6 +40,11 @@ const CACHE_TIME: Duration = Duration::from_secs(1);
 const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time that a member gets for its first fetch, before its beginning is looked for.
 const FIRST_FETCH: Duration = Duration::from_secs(1);
+/// Maximum time that a member waits for its turn. Its heartbeats may wait behind it, and the
+/// shortest session is 6 s.
+const TURN_WAIT: Duration = TURN_TIME.saturating_mul(2);
+/// Maximum number of members that wait for their turn. Further ones are answered at once.
+const MAX_WAITING: usize = 32;
 /// Interval at which the room for held records is checked.
 const ROOM_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of groups whose observations are written at once.
@@ -62,6 +68,8 @@ pub struct GroupRounds {
     brokers: Arc<Brokers>,
     started: Instant,
     beginnings: Mutex<Beginnings>,
+    assigners: Mutex<Assigners>,
+    waiting: Semaphore,
     has_new_beginnings: Notify,
     /// Lets only one caller collect beginnings at a time.
     collecting: tokio::sync::Mutex<()>,
@@ -89,6 +97,8 @@ impl GroupRounds {
             brokers: Arc::clone(dispatcher.brokers()),
             started: Instant::now(),
             beginnings: Mutex::default(),
+            assigners: Mutex::default(),
+            waiting: Semaphore::new(MAX_WAITING),
             has_new_beginnings: Notify::new(),
             collecting: tokio::sync::Mutex::default(),
             resumed: Mutex::default(),
@@ -153,52 +163,90 @@ impl GroupRounds {
         self.metadata.image().feature_level >= SEVENTH
     }
 
-    /// Notes that the owner of these partitions is about to get no offset for them.
-    pub(super) fn expect_beginnings(&self, group: &GroupId, partitions: &[TopicIdPartition], reader: Reader) {
+    /// Notes that the owner of these partitions is about to get no offset for them. It first waits
+    /// for the new members of other groups that the leaders could not tell from it.
+    pub(super) async fn expect_beginnings(
+        &self,
+        group: &GroupId,
+        partitions: &[TopicIdPartition],
+        reader: Reader,
+    ) {
         if partitions.is_empty() || !self.has_positions() {
             return;
         }
-        let (reader, mut beginnings) = (Arc::new(reader), self.beginnings.lock());
+        let (reader, place) = (Arc::new(reader), self.waiting.try_acquire());
+        let until = Instant::now() + place.as_ref().map_or(Duration::ZERO, |_| TURN_WAIT);
+        self.brokers.take_turn((group, &reader), partitions, until).await;
+        let mut beginnings = self.beginnings.lock();
         for partition in partitions {
             beginnings.expect(group, *partition, &reader, self.started.elapsed());
         }
         self.has_new_beginnings.notify_one();
     }
 
-    /// True if a member may have begun in one of these partitions, and that is not stored yet.
+    /// Notes that a reader is about to get no offset for these partitions of a group without
+    /// members.
+    pub(super) fn expect_assigner(&self, group: &GroupId, partitions: &[TopicIdPartition], reader: &Reader) {
+        if self.has_positions() {
+            let now = self.started.elapsed();
+            self.assigners.lock().expect(group, reader, partitions, now);
+        }
+    }
+
+    /// Notes that a commit without a member was queued.
+    pub(super) fn note_assigner_commit(&self, group: &GroupId, reader: impl FnOnce() -> Reader) {
+        if self.assigners.lock().committed(group, reader) {
+            self.has_new_beginnings.notify_one();
+        }
+    }
+
+    /// True if a consumer may have begun in one of these partitions, and that is not stored yet.
     pub(super) fn lacks_beginning(&self, group: &GroupId, partitions: &[TopicIdPartition]) -> bool {
-        let beginnings = self.beginnings.lock();
+        let (beginnings, assigners) = (self.beginnings.lock(), self.assigners.lock());
         partitions
             .iter()
-            .any(|partition| beginnings.is_missing(group, *partition))
+            .any(|id| beginnings.is_missing(group, *id) || assigners.is_missing(group, *id))
     }
 
     /// Collects the leaders' notes, and stores the beginnings among them. Returns false if a broker
     /// was silent, or a write failed.
     pub(super) async fn store_beginnings(&self) -> bool {
         let _alone = self.collecting.lock().await;
-        let wanted = self.beginnings.lock().wanted(self.started.elapsed());
+        let mut wanted = self.beginnings.lock().wanted(self.started.elapsed());
+        wanted.extend(self.assigners.lock().wanted());
         let (starts, is_whole) = self.brokers.starts(wanted).await;
         let found_at = self.started.elapsed();
-        let found = self.beginnings.lock().find(&starts, found_at);
+        let of_members = self.beginnings.lock().find(&starts, found_at);
+        let of_assigners = self.assigners.lock().find(&starts, found_at);
+        let stored = self.store(of_members, Observation::Began, |group, found| {
+            self.beginnings.lock().stored(group, found, found_at);
+        });
+        let stored_alone = self.store(of_assigners, Observation::BeganAlone, |group, found| {
+            self.assigners.lock().stored(group, found);
+        });
+        is_whole & stored.await & stored_alone.await
+    }
+
+    /// Writes beginnings, and reports each group's to `on_stored`. Returns false if a write failed.
+    async fn store(
+        &self,
+        found: BTreeMap<GroupId, Vec<(TopicIdPartition, Offset)>>,
+        observation: fn(TopicIdPartition, Offset) -> Observation,
+        on_stored: impl Fn(&GroupId, &[(TopicIdPartition, Offset)]),
+    ) -> bool {
+        let on_stored = &on_stored;
         let store = |(group, found): (GroupId, Vec<(TopicIdPartition, Offset)>)| async move {
-            let began = found
+            let began: Vec<_> = found
                 .iter()
-                .map(|&(partition, offset)| Observation::Began(partition, offset));
-            let is_stored = self
-                .groups
-                .observe(&group, &began.collect::<Vec<_>>())
-                .await
-                .is_ok();
-            if is_stored {
-                self.beginnings.lock().stored(&group, &found, found_at);
-            }
-            is_stored
+                .map(|&(id, offset)| observation(id, offset))
+                .collect();
+            let result = self.groups.observe(&group, &began).await;
+            result.map(|()| on_stored(&group, &found)).is_ok()
         };
         let writes = futures::stream::iter(found)
             .map(store)
             .buffer_unordered(MAX_WRITES);
-        writes.fold(is_whole, async |all, one| all && one).await
+        writes.fold(true, async |all, one| all && one).await
     }
 
     /// Notes the offsets from which a member resumes, so that a jump from them is counted.

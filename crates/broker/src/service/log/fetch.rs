@@ -76,7 +76,7 @@ impl LogService {
             .collect();
         self.shared
             .replicas
-            .note_fetch(|| caller.reader(), ids.iter().flatten().copied());
+            .note_fetch((|| caller.reader(), caller.port), ids.iter().flatten().copied());
         let party = &caller.party();
         let mut response = match meter {
             Some(meter) => self.fetch_within(party, &meter, request, interrupt).await,
@@ -89,7 +89,9 @@ impl LogService {
                 .zip(&response.partitions)
                 .filter(|(_, result)| is_out_of_range(result));
             let refused = refused.filter_map(|(id, _)| id.map(|(id, offset)| (id, Lookup::Refused(offset))));
-            self.shared.replicas.expect_starts(caller.reader(), refused);
+            self.shared
+                .replicas
+                .expect_starts((caller.reader(), caller.port), refused);
         }
         // The right may have been taken away while the fetch waited.
         let results = response.partitions.iter_mut().zip(ids);

@@ -98,7 +98,7 @@ impl LogService {
             });
             self.shared
                 .replicas
-                .expect_starts(caller.reader(), found.collect::<Vec<_>>());
+                .expect_starts((caller.reader(), caller.port), found.collect::<Vec<_>>());
         }
         answers
     }

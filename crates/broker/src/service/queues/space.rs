@@ -22,6 +22,8 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const ROUND_PARTITIONS: usize = 64;
 /// A smaller partition is not worth the questions, in bytes.
 const MIN_BYTES: u64 = 16 * 1024;
+/// A disk is short once a fifth of it is left above its reserve, but at most this many bytes.
+const HEADROOM_BYTES: u64 = 4 * 1024 * 1024 * 1024;
 /// Pause for a partition that had nothing to delete.
 const IDLE_PAUSE: Duration = Duration::from_secs(5);
 const LOG_INTERVAL: Duration = Duration::from_mins(1);
@@ -73,7 +75,10 @@ impl QueueService {
     fn candidates(&self, users: &[UserName], topics: impl Iterator<Item = TopicId>) -> Vec<Arc<Partition>> {
         let (image, is_short) = (
             self.image(),
-            self.shared.replicas.room().is_some_and(|disk| disk.is_short),
+            self.shared.replicas.disk().is_some_and(|disk| {
+                let headroom = (disk.total_bytes / 5).min(HEADROOM_BYTES).max(disk.reserve_bytes);
+                disk.free_bytes.saturating_sub(disk.reserve_bytes) < headroom
+            }),
         );
         if image.feature_level < level::SIXTH || (!is_short && users.is_empty()) {
             return Vec::new();

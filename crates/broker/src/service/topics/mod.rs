@@ -3,6 +3,7 @@
 
 mod lifetime;
 pub mod mirrors;
+mod retention;
 mod served;
 
 use std::collections::BTreeMap;
@@ -31,6 +32,8 @@ use crate::service::log::leaders::{Leaders, LogBounds};
 use crate::service::queue_partitions::QueuePartitions;
 use crate::service::schemas::SchemaService;
 use crate::service::{Caller, TopicRef};
+use crate::share::brokers::Brokers;
+use crate::share::dispatcher::Dispatcher;
 
 /// Metadata changes are applied in order, and each of these partitions makes its change longer.
 const NEW_PARTITIONS: Limit = Limit {
@@ -53,6 +56,7 @@ const STARTING_REPLICATION_FACTOR: u32 = 3;
 pub struct TopicService {
     metadata: Metadata,
     leaders: Leaders,
+    brokers: Arc<Brokers>,
     schemas: SchemaService,
     pub(super) queue_partitions: QueuePartitions,
     new_partitions: Pool,
@@ -130,7 +134,7 @@ impl TopicService {
     /// Creates the service of one broker.
     pub fn new(
         metadata: Metadata,
-        leaders: Leaders,
+        (leaders, dispatcher): (Leaders, &Dispatcher),
         schemas: SchemaService,
         (queue_partitions, resources): (QueuePartitions, &Resources),
         settings: TopicSettings,
@@ -138,6 +142,7 @@ impl TopicService {
         Self {
             metadata,
             leaders,
+            brokers: Arc::clone(dispatcher.brokers()),
             schemas,
             queue_partitions,
             new_partitions: resources.pool(NEW_PARTITIONS),
@@ -382,6 +387,12 @@ impl TopicService {
             if policy(&new) != policy(&found.configs) {
                 found.check_unmirrored()?;
             }
+        }
+        // A mirror repeats its source's choice, and the metadata refuses invalid configs.
+        if mirror.is_none()
+            && let Ok(new) = found.configs.altered(&command.set, &command.remove, level)
+        {
+            Box::pin(self.check_holds(&found, &new)).await?;
         }
         self.schemas
             .calls(caller)

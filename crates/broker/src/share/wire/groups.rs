@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tidelog_group::holds::{Disk, Needs};
 use tidelog_group::progress::FirstRecord;
-use tidelog_group::starts::{Jump, Reader, Start};
+use tidelog_group::starts::{Jump, Reader, Start, TurnRequest};
 use tidelog_proto::internal::v1 as peer;
 use tidelog_types::{Offset, PartitionIndex, SkipReason, TopicIdPartition};
 
@@ -44,7 +44,7 @@ pub(super) fn needs_from(answer: peer::ShareGroupNeeds) -> Option<Answer> {
     Some(Answer::GroupNeeds(coordinators.collect(), needs.collect()))
 }
 
-pub(super) fn start_to(start: Start) -> peer::ShareStart {
+pub(super) fn start_to(start: &Start) -> peer::ShareStart {
     peer::ShareStart {
         partition: Some(position_to((start.partition, start.offset))),
         user: start.reader.user.as_ref().map(ToString::to_string),
@@ -54,6 +54,7 @@ pub(super) fn start_to(start: Start) -> peer::ShareStart {
         jumped_from: start.jump.map(|jump| jump.from.0),
         log_start: start.jump.map_or(0, |jump| jump.log_start.0),
         reason: start.jump.map_or("", |jump| jump.reason.name()).to_owned(),
+        turn: start.turn.as_ref().map(ToString::to_string),
     }
 }
 
@@ -62,17 +63,46 @@ pub(super) fn start_from(start: peer::ShareStart) -> Option<Start> {
     Some(Start {
         partition,
         offset,
-        reader: Arc::new(Reader {
-            user: start.user.map(|user| user.parse()).transpose().ok()?,
-            client_id: start.client_id.into(),
-            host: start.host,
-        }),
+        reader: reader_from(start.user, start.client_id, start.host)?,
         age: duration(start.age_ms),
         jump: start.jumped_from.map(|from| Jump {
             from: Offset(from),
             log_start: Offset(start.log_start),
             reason: SkipReason::named(&start.reason),
         }),
+        turn: start.turn.map(|group| group.parse()).transpose().ok()?,
+    })
+}
+
+fn reader_from(user: Option<String>, client_id: String, host: String) -> Option<Arc<Reader>> {
+    Some(Arc::new(Reader {
+        user: user.map(|user| user.parse()).transpose().ok()?,
+        client_id: client_id.into(),
+        host,
+    }))
+}
+
+pub(super) fn turn_to(request: TurnRequest) -> peer::ShareTurn {
+    peer::ShareTurn {
+        group: request.group.to_string(),
+        user: request.reader.user.as_ref().map(ToString::to_string),
+        client_id: request.reader.client_id.to_string(),
+        host: request.reader.host.clone(),
+        partitions: request.partitions.into_iter().map(partition_to).collect(),
+        may_wait: request.may_wait,
+    }
+}
+
+pub(super) fn turn_from(request: peer::ShareTurn) -> Option<TurnRequest> {
+    Some(TurnRequest {
+        group: request.group.parse().ok()?,
+        reader: reader_from(request.user, request.client_id, request.host)?,
+        partitions: request
+            .partitions
+            .iter()
+            .map(partition_from)
+            .collect::<Option<_>>()?,
+        may_wait: request.may_wait,
     })
 }
 

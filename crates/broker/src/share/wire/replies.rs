@@ -75,6 +75,7 @@ pub(super) fn from(reply: Wire) -> Option<Reply> {
         | Wire::HasGroup(_)
         | Wire::GroupNeeds(_)
         | Wire::Starts(_)
+        | Wire::HasTurn(_)
         | Wire::Waiting(_)
         | Wire::Disk(_)
         | Wire::Offset(_)

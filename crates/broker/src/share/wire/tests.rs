@@ -25,6 +25,14 @@ const LABELS: Labels = Labels {
 };
 const SECOND: Duration = Duration::from_secs(1);
 
+fn reader() -> std::sync::Arc<Reader> {
+    std::sync::Arc::new(Reader {
+        user: "ada".parse().ok(),
+        client_id: "billing".into(),
+        host: "10.0.0.7".to_owned(),
+    })
+}
+
 fn partition() -> TopicIdPartition {
     TopicIdPartition {
         topic_id: TopicId::from_slice(&[2; 16]).unwrap(),
@@ -174,6 +182,12 @@ fn calls_round_trip() {
         Call::GroupNeeds(vec![partition()], 5),
         Call::Starts([partition()].into()),
         Call::Waiting(vec![(partition(), Offset(6))]),
+        Call::Turn(tidelog_group::starts::TurnRequest {
+            group: "billing".parse().unwrap(),
+            reader: reader(),
+            partitions: vec![partition()],
+            may_wait: true,
+        }),
         Call::Disk,
         Call::HasReader(PartitionIndex(3), TopicId::from_slice(&[7; 16]).unwrap()),
     ];
@@ -328,11 +342,8 @@ fn answers_round_trip() {
     let start = Start {
         partition: partition(),
         offset: Offset(9),
-        reader: std::sync::Arc::new(Reader {
-            user: "ada".parse().ok(),
-            client_id: "billing".into(),
-            host: "10.0.0.7".to_owned(),
-        }),
+        reader: reader(),
+        turn: "billing".parse().ok(),
         age: SECOND,
         jump: Some(Jump {
             from: Offset(1),
@@ -348,6 +359,7 @@ fn answers_round_trip() {
     let others = [
         Answer::GroupNeeds(vec![PartitionIndex(4)], vec![needs]),
         Answer::Starts(vec![start]),
+        Answer::HasTurn(true),
         Answer::Waiting(backlogs.map(|waiting| (SkipReason::NoRoom, waiting)).into()),
         Answer::Disk(Disk {
             total_bytes: 9,

@@ -5,12 +5,10 @@ use std::collections::BTreeMap;
 use anyhow::{Result, ensure};
 use clap::Args;
 use serde::Serialize;
-use tidelog_client::{Admin, ConfigChange, RetentionRisk, TopicLag, TopicProgress};
+use tidelog_client::{Admin, ConfigChange};
 use tidelog_cluster::balance::Goal;
 use tidelog_cluster::configs::TopicConfigs;
-use tidelog_toolkit::verdict::groups;
-use tidelog_types::setting::topic::RETENTION_MS;
-use tidelog_types::{Printable, plural};
+use tidelog_types::plural;
 
 use super::configs::{finds_bucket, name_and_value, no_effect_note, without_effect};
 use crate::args::ConnectFlags;
@@ -79,7 +77,6 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
         change = change.remove(name);
     }
     let admin = flags.connect.admin().await?;
-    refuse_to_end_holds(&admin, flags).await?;
     if let Err(error) = admin.alter_topic_configs(&flags.name, change).await {
         return Err(refused(&admin, flags, error).await);
     }
@@ -108,38 +105,6 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
         &shown,
         &format!("topic {} {what}{idle}", flags.name),
     )
-}
-
-/// Only the default retention waits for groups, so even a longer one can delete their records.
-async fn refuse_to_end_holds(admin: &Admin, flags: &Flags) -> Result<()> {
-    let new = flags.config.iter().rfind(|(name, _)| name == RETENTION_MS);
-    let kept_ms = new.and_then(|(_, value)| value.parse::<i64>().ok());
-    let Some(kept_ms) = kept_ms.filter(|ms| *ms >= 0 && !flags.confirm.yes) else {
-        return Ok(());
-    };
-    let first_kept_ms = jiff::Timestamp::now().as_millisecond() - kept_ms;
-    let loses = |topic: &TopicLag| {
-        let TopicProgress { risk, oldest, .. } = &topic.progress;
-        topic.topic == flags.name
-            && matches!(risk, Some(RetentionRisk::Held { .. }))
-            && oldest
-                .as_ref()
-                .is_some_and(|oldest| oldest.appended_ms < first_kept_ms)
-    };
-    // A caller who may not describe the cluster cannot see its groups either.
-    let Ok(cluster) = admin.describe_cluster().await else {
-        return Ok(());
-    };
-    for group in groups::loads(admin, &cluster).await {
-        ensure!(
-            !group.topics.iter().any(loses),
-            "topic {} was not altered, because this retention would delete records that group {} has not \
-             read: only the default waits for groups; let the group catch up, set retention.ms=-1, or add --yes",
-            flags.name,
-            Printable(&group.group_id)
-        );
-    }
-    Ok(())
 }
 
 /// The JSON output of `--replication-factor`.
