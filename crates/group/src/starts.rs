@@ -127,7 +127,7 @@ fn push_bounded<T>(list: &mut Vec<T>, new: T, offset: impl Fn(&T) -> Offset) {
 #[derive(Debug, Default)]
 struct Notes {
     awaited: BTreeMap<TopicIdPartition, Expectation>,
-    /// Oldest first.
+    /// The starts in each partition, oldest first.
     started: BTreeMap<TopicIdPartition, Vec<Note>>,
 }
 

@@ -5,6 +5,7 @@
 //! progress. [`tidelog_group::progress`] has the rules.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::mem::DropGuard;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,7 +20,7 @@ use tidelog_group::progress::{GroupPositions, Log, Logs, Passage, Report, Tracke
 use tidelog_group::starts::{Reader, TURN_TIME};
 use tidelog_metadata::Metadata;
 use tidelog_types::{GroupId, Isolation, Offset, Refusal, TopicIdPartition};
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::Notify;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
@@ -43,8 +44,8 @@ const FIRST_FETCH: Duration = Duration::from_secs(1);
 /// Maximum time that a member waits for its turn. Its heartbeats may wait behind it, and the
 /// shortest session is 6 s.
 const TURN_WAIT: Duration = TURN_TIME.saturating_mul(2);
-/// Maximum number of members that wait for their turn. Further ones are answered at once.
-const MAX_WAITING: usize = 32;
+/// Maximum number of one reader's members that wait for a turn. Further ones are answered at once.
+const MAX_WAITING: usize = 16;
 /// Interval at which the room for held records is checked.
 const ROOM_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of groups whose observations are written at once.
@@ -69,7 +70,8 @@ pub struct GroupRounds {
     started: Instant,
     beginnings: Mutex<Beginnings>,
     assigners: Mutex<Assigners>,
-    waiting: Semaphore,
+    /// The number of requests of each reader that ask for a turn.
+    waiting: Mutex<BTreeMap<Arc<Reader>, usize>>,
     has_new_beginnings: Notify,
     /// Lets only one caller collect beginnings at a time.
     collecting: tokio::sync::Mutex<()>,
@@ -98,7 +100,7 @@ impl GroupRounds {
             started: Instant::now(),
             beginnings: Mutex::default(),
             assigners: Mutex::default(),
-            waiting: Semaphore::new(MAX_WAITING),
+            waiting: Mutex::default(),
             has_new_beginnings: Notify::new(),
             collecting: tokio::sync::Mutex::default(),
             resumed: Mutex::default(),
@@ -174,14 +176,32 @@ impl GroupRounds {
         if partitions.is_empty() || !self.has_positions() {
             return;
         }
-        let (reader, place) = (Arc::new(reader), self.waiting.try_acquire());
-        let until = Instant::now() + place.as_ref().map_or(Duration::ZERO, |_| TURN_WAIT);
+        let reader = Arc::new(reader);
+        let others = self.count_waiting(&reader, 1);
+        let _place = DropGuard::new((), |()| {
+            self.count_waiting(&reader, -1);
+        });
+        let wait = if others < MAX_WAITING {
+            TURN_WAIT
+        } else {
+            Duration::ZERO
+        };
+        let until = Instant::now() + wait;
         self.brokers.take_turn((group, &reader), partitions, until).await;
         let mut beginnings = self.beginnings.lock();
         for partition in partitions {
             beginnings.expect(group, *partition, &reader, self.started.elapsed());
         }
         self.has_new_beginnings.notify_one();
+    }
+
+    /// Changes the number of a reader's waiting requests, and returns the old one.
+    fn count_waiting(&self, reader: &Arc<Reader>, change: isize) -> usize {
+        let mut waiting = self.waiting.lock();
+        let old = waiting.remove(reader).unwrap_or_default();
+        let new = old.saturating_add_signed(change);
+        waiting.extend((new > 0).then(|| (Arc::clone(reader), new)));
+        old
     }
 
     /// Notes that a reader is about to get no offset for these partitions of a group without
