@@ -41,8 +41,11 @@ final class Groups extends Program {
         staticMember();
         outcome("delete-offsets", () -> {
             deleteOffset();
-            return committed(name);
+            var found = committed(name);
+            found.keySet().removeAll(Set.of(name + "-4", name + "-5"));
+            return found;
         });
+        outcome("offsets-with-added-partitions", () -> committed(name));
         outcome("delete", () -> {
             delete();
             return committed(name);
