@@ -69,8 +69,9 @@ async fn built_librdkafka(version: &str, options: &str) -> Result<PathBuf> {
     let built = package.join("built");
     if !built.exists() {
         println!("librdkafka: building, about 3 minutes on two cores");
+        // GCC from version 15 on refuses an unused template of Debian's RapidJSON.
         let build = format!(
-            "./configure --disable-curl --disable-sasl --disable-ssl {options} \
+            "./configure --disable-curl --disable-sasl --disable-ssl --CXXFLAGS=-Wno-template-body {options} \
              && make -j\"$(nproc)\" libs && make -j\"$(nproc)\" -C tests build \
              && make -C examples rdkafka_performance"
         );
