@@ -212,7 +212,7 @@ async fn run(
         command.env("TIDELOG_CERTS", secure::certs(cluster).join(secure::ADMIN));
     }
     if !part.is_empty() {
-        command.env("SUBTESTS", part);
+        command.env("SUBTESTS", part.replace('+', " "));
     }
     let began = Instant::now();
     let ended = tokio::time::timeout(TIMEOUT, command.status()).await;
