@@ -12,7 +12,7 @@ use tidelog_client::{Client, ErrorKind, NewTopic, Record};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-use crate::cluster::{Broker, Cluster, READY};
+use crate::cluster::{Cluster, READY};
 use crate::program::Program;
 use crate::scenario::{Member, RowHeader, SharedLedger, in_sync};
 use crate::secure::{self, Mode};
@@ -79,11 +79,7 @@ pub async fn run(from: Option<&Path>) -> Result<MigrationReport> {
     for topic in [TOPIC, "__consumer_offsets"] {
         in_sync(&operator, topic, BROKERS, TIMEOUT).await?;
     }
-    for id in 1..=BROKERS {
-        cluster.broker(id).stop().await?;
-    }
-    let folders: Vec<_> = cluster.brokers().iter().map(Broker::data_dir).collect();
-    ensure!(replicas::compare(&folders)? > 0, "there is nothing to compare");
+    replicas::stop_and_compare(&mut cluster).await?;
     Ok(MigrationReport {
         records,
         longest_wait,

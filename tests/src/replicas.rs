@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use tidelog_types::TopicId;
 
-use crate::cluster::binary;
+use crate::cluster::{Broker, Cluster, binary};
 
 /// One replica's batches, as digested by `tidelog log dump`.
 pub type Replica = Vec<String>;
@@ -102,6 +102,21 @@ fn verify_with(data_dir: &Path, flags: &[&str]) -> Result<()> {
 /// compared.
 pub fn compare(data_dirs: &[&Path]) -> Result<usize> {
     compare_except(data_dirs, None, i64::MAX)
+}
+
+/// Stops a cluster's brokers, and compares their replicas. A coordinator's batch of the last second
+/// may not reach the broker that stops first.
+pub async fn stop_and_compare(cluster: &mut Cluster) -> Result<()> {
+    let until_ms = jiff::Timestamp::now().as_millisecond() - 1000;
+    for id in 1..=cluster.brokers().len() as u32 {
+        cluster.broker(id).stop().await?;
+    }
+    let dirs: Vec<_> = cluster.brokers().iter().map(Broker::data_dir).collect();
+    ensure!(
+        compare_except(&dirs, None, until_ms)? > 0,
+        "there is nothing to compare"
+    );
+    Ok(())
 }
 
 /// Like `compare`, but skips the topic `compacted`, because each broker compacts independently.

@@ -10,7 +10,7 @@ use tidelog_client::{Client, NewTopic};
 use tokio::task::JoinHandle;
 
 use super::{Load, LoadReport, Member, SharedLedger, in_sync};
-use crate::cluster::{Broker, Cluster};
+use crate::cluster::Cluster;
 use crate::ledger::Ledger;
 use crate::{flights, replicas, wait};
 
@@ -85,13 +85,7 @@ impl Run {
     /// Waits for the load to end, reads everything, and checks it against the acknowledgements.
     /// Then stops the brokers and compares their replicas.
     pub async fn settle(self) -> Result<()> {
-        let mut cluster = self.finish().await?;
-        for id in 1..=3 {
-            cluster.broker(id).stop().await?;
-        }
-        let dirs: Vec<_> = cluster.brokers().iter().map(Broker::data_dir).collect();
-        ensure!(replicas::compare(&dirs)? > 0, "there is nothing to compare");
-        Ok(())
+        replicas::stop_and_compare(&mut self.finish().await?).await
     }
 
     /// Like [`Self::settle`], but returns the running cluster instead of comparing its replicas.
