@@ -211,8 +211,9 @@ async fn run(
     if !login.is_empty() {
         command.env("TIDELOG_CERTS", secure::certs(cluster).join(secure::ADMIN));
     }
+    let part = &part.replace('+', " ");
     if !part.is_empty() {
-        command.env("SUBTESTS", part.replace('+', " "));
+        command.env("SUBTESTS", part);
     }
     let began = Instant::now();
     let ended = tokio::time::timeout(TIMEOUT, command.status()).await;
