@@ -14,7 +14,7 @@ use tidelog_types::{GroupId, Offset, TopicIdPartition};
 use crate::beginnings::SETTLING;
 use crate::starts::{Reader, Start};
 
-/// Maximum number of partitions that are watched, for all readers. Further ones are left out.
+/// Maximum number of partitions that are watched, for all readers.
 const MAX_WATCHED: usize = 50_000;
 /// Time for which a start waits for its reader's first commit.
 const COMMIT_TIME: Duration = Duration::from_hours(35 * 24);
@@ -50,8 +50,11 @@ impl Assigners {
         partitions: &[TopicIdPartition],
         now: Duration,
     ) {
-        if partitions.is_empty() || self.count + partitions.len() > MAX_WATCHED {
+        if partitions.is_empty() || partitions.len() > MAX_WATCHED / 4 {
             return;
+        }
+        if self.count + partitions.len() > MAX_WATCHED {
+            self.make_room();
         }
         let readers = self.groups.entry(group.clone()).or_default();
         let watched = &mut readers.entry(reader.clone()).or_default().partitions;
@@ -59,6 +62,28 @@ impl Assigners {
             self.count += usize::from(!watched.contains_key(partition));
             watched.entry(*partition).or_default().asked = Some(now);
         }
+    }
+
+    /// Drops a quarter of the entries, first those of the readers that have the most. A lag monitor
+    /// asks about every group, and a consumer about one.
+    fn make_room(&mut self) {
+        let mut sizes: BTreeMap<Reader, usize> = BTreeMap::new();
+        for (reader, watch) in self.groups.values().flatten() {
+            *sizes.entry(reader.clone()).or_default() += watch.partitions.len();
+        }
+        self.count = sizes.values().sum();
+        let (mut sizes, mut dropped) = (Vec::from_iter(sizes), BTreeSet::new());
+        sizes.sort_by_key(|(_, size)| *size);
+        while self.count > MAX_WATCHED / 4 * 3
+            && let Some((reader, size)) = sizes.pop()
+        {
+            self.count -= size;
+            dropped.insert(reader);
+        }
+        self.groups.retain(|_, readers| {
+            readers.retain(|reader, _| !dropped.contains(reader));
+            !readers.is_empty()
+        });
     }
 
     /// Notes a commit without a member. Returns true if the reader's starts count from now on.
@@ -184,5 +209,18 @@ mod tests {
         assert_eq!(found(&[50], "other"), []);
         assert_eq!(found(&[40, 50], "own"), []);
         assert_eq!(found(&[], "own"), []);
+    }
+
+    #[test]
+    fn lag_monitor_does_not_keep_a_consumer_out() {
+        let (mut assigners, own) = (Assigners::default(), reader("own", "here"));
+        let many: Vec<_> = (0..1000).map(|index| p(2, index)).collect();
+        for number in 0..MAX_WATCHED / many.len() {
+            let group = format!("other-{number}").parse().unwrap();
+            assigners.expect(&group, &reader("monitor", "here"), &many, SECOND);
+        }
+        assigners.expect(&group_id(), &own, &[p(1, 0)], SECOND);
+        assert!(assigners.committed(&group_id(), || Reader::clone(&own)));
+        assert!(assigners.count <= MAX_WATCHED);
     }
 }

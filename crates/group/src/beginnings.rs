@@ -12,6 +12,7 @@ use std::time::Duration;
 use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{GroupId, Offset, TopicIdPartition};
 
+use crate::command::Observation;
 use crate::starts::{NOTE_TIME, Reader, Start};
 
 /// Maximum number of beginnings that are awaited. The oldest give way.
@@ -29,9 +30,35 @@ struct Expectation {
 
 /// The beginnings that one broker awaits. Times are on its monotonic clock.
 #[derive(Debug, Default)]
-pub struct Beginnings(BTreeMap<(GroupId, TopicIdPartition), Expectation>);
+pub struct Beginnings {
+    awaited: BTreeMap<(GroupId, TopicIdPartition), Expectation>,
+    /// The partitions that were taken from their owners, with the first offset that is owed.
+    restarted: BTreeMap<(GroupId, TopicIdPartition), (Offset, Duration)>,
+}
 
 impl Beginnings {
+    /// Notes the restarts among the observations that a coordinator is about to get.
+    pub fn note_restarts(&mut self, group: &GroupId, observations: &[Observation], now: Duration) {
+        for observation in observations {
+            if let Observation::Restart(partition, owed) = *observation
+                && self.restarted.len() < MAX_AWAITED
+            {
+                self.restarted.insert((group.clone(), partition), (owed, now));
+            }
+        }
+    }
+
+    /// Returns the partitions of a [turn](crate::starts::TurnRequest).
+    pub fn with_limits(
+        &self,
+        group: &GroupId,
+        partitions: &[TopicIdPartition],
+    ) -> Vec<(TopicIdPartition, Offset)> {
+        let limit = |id| self.restarted.get(&(group.clone(), id));
+        let limited = |id: &TopicIdPartition| (*id, limit(*id).map_or(Offset::MAX, |(owed, _)| *owed));
+        partitions.iter().map(limited).collect()
+    }
+
     /// Notes that the owner of a partition got no offset for it.
     pub fn expect(
         &mut self,
@@ -40,29 +67,30 @@ impl Beginnings {
         reader: &Arc<Reader>,
         now: Duration,
     ) {
-        if self.0.len() >= MAX_AWAITED {
-            let mut times: Vec<_> = self.0.values().map(|awaited| awaited.since).collect();
+        if self.awaited.len() >= MAX_AWAITED {
+            let mut times: Vec<_> = self.awaited.values().map(|awaited| awaited.since).collect();
             let (_, &mut last_dropped, _) = times.select_nth_unstable(MAX_AWAITED / 4);
-            self.0.retain(|_, awaited| awaited.since > last_dropped);
+            self.awaited.retain(|_, awaited| awaited.since > last_dropped);
         }
         let awaited = Expectation {
             reader: Arc::clone(reader),
             since: now,
             stored: None,
         };
-        self.0.insert((group.clone(), partition), awaited);
+        self.awaited.insert((group.clone(), partition), awaited);
     }
 
     /// True if a member may have begun in this partition, and that is not stored yet.
     pub fn is_missing(&self, group: &GroupId, partition: TopicIdPartition) -> bool {
-        let awaited = self.0.get(&(group.clone(), partition));
+        let awaited = self.awaited.get(&(group.clone(), partition));
         awaited.is_some_and(|awaited| awaited.stored.is_none())
     }
 
     /// Returns the partitions whose notes are wanted.
     pub fn wanted(&mut self, now: Duration) -> BTreeSet<TopicIdPartition> {
-        self.0.retain(|_, awaited| now <= awaited.since + NOTE_TIME);
-        self.0.keys().map(|(_, partition)| *partition).collect()
+        self.awaited.retain(|_, awaited| now <= awaited.since + NOTE_TIME);
+        self.restarted.retain(|_, (_, since)| now <= *since + NOTE_TIME);
+        self.awaited.keys().map(|(_, partition)| *partition).collect()
     }
 
     /// Returns each group's new beginnings among the notes, which have arrived just `now`.
@@ -81,7 +109,7 @@ impl Beginnings {
             by_client.entry(key).or_default().push(start);
         }
         let mut found: BTreeMap<GroupId, Vec<_>> = BTreeMap::new();
-        self.0.retain(|(group, partition), awaited| {
+        self.awaited.retain(|(group, partition), awaited| {
             let reader = &awaited.reader;
             let key = (*partition, reader.user.clone(), Arc::clone(&reader.client_id));
             let own = by_client.get(&key).into_iter().flatten();
@@ -99,7 +127,7 @@ impl Beginnings {
     /// Notes that the coordinator has taken beginnings that were found at `found_at`.
     pub fn stored(&mut self, group: &GroupId, beginnings: &[(TopicIdPartition, Offset)], found_at: Duration) {
         for &(partition, offset) in beginnings {
-            let awaited = self.0.get_mut(&(group.clone(), partition));
+            let awaited = self.awaited.get_mut(&(group.clone(), partition));
             if let Some(awaited) = awaited.filter(|awaited| awaited.since <= found_at) {
                 awaited.stored = Some(offset);
             }

@@ -170,8 +170,9 @@ pub enum Observation {
     Began(TopicIdPartition, Offset),
     /// A consumer that assigns its own partitions, and has committed, began at this offset.
     BeganAlone(TopicIdPartition, Offset),
-    /// The owner of this partition must give it up, and so ask for its offset again.
-    Restart(TopicIdPartition),
+    /// The owner of this partition must give it up, and so ask for its offset again. It is owed
+    /// the records from this offset on.
+    Restart(TopicIdPartition, Offset),
     /// The log starts at this offset, for this reason. A lower position is raised to it.
     LogStart(TopicIdPartition, Offset, SkipReason),
     /// A member has jumped over this many offsets of a topic, and committed behind them.

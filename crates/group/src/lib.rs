@@ -35,6 +35,7 @@
 //! - `consumer_protocol`: the metadata that Kafka consumers exchange in classic groups
 //! - [`positions`]: where a group goes on in each partition, committed or not
 //! - [`starts`], [`beginnings`], [`assigners`], `unseen`: how brokers see where consumers begin
+//! - [`stale`]: positions that running readers bring from a deleted topic
 //! - [`holds`]: the default retention's wait for groups
 //! - [`progress`]: a group's age, rate and losses, from round to round
 //! - [`assignor`]: partition assignors
@@ -76,6 +77,7 @@ pub mod record;
 mod refusals;
 pub mod sessions;
 mod shares;
+pub mod stale;
 pub mod starts;
 pub mod state;
 pub mod subscription;

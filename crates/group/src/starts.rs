@@ -24,6 +24,8 @@ pub const NOTE_TIME: Duration = Duration::from_mins(10);
 pub const JUMP_TIME: Duration = Duration::from_hours(35 * 24);
 /// Time after which a group's turn passes to the next one, although its member has not started.
 pub const TURN_TIME: Duration = Duration::from_secs(2);
+/// Time for which a turn limits the end that its reader finds.
+const LIMIT_TIME: Duration = Duration::from_secs(30);
 /// Maximum number of pairs of a reader and a partition.
 const MAX_ENTRIES: usize = 100_000;
 /// Maximum number of starts of one pair, and of its lookups. Several groups may share a client id
@@ -78,7 +80,8 @@ const fn kept_for(jump: Option<Jump>) -> Duration {
 pub struct TurnRequest {
     pub group: GroupId,
     pub reader: Arc<Reader>,
-    pub partitions: Vec<TopicIdPartition>,
+    /// Each has the highest offset that the member's lookup of the end may return.
+    pub partitions: Vec<(TopicIdPartition, Offset)>,
     /// False if the member is answered now, even during another group's turn.
     pub may_wait: bool,
 }
@@ -100,6 +103,8 @@ struct Expectation {
     found: Vec<(u16, Offset)>,
     refused: Option<Offset>,
     turn: Option<(GroupId, Duration)>,
+    /// The highest end that is returned, and the time of the turn that has set it.
+    max_end: Option<(Offset, Duration)>,
 }
 
 impl Expectation {
@@ -187,17 +192,34 @@ impl Starts {
     /// Gives a group its turn in all of the request's partitions. Returns false if it must wait.
     pub fn take_turn(&mut self, request: &TurnRequest, now: Duration) -> bool {
         let notes = self.readers.get(&request.reader);
-        let is_taken = |partition| {
+        let is_taken = |(partition, _): &(TopicIdPartition, Offset)| {
             let turn = notes.and_then(|notes| notes.awaited.get(partition)?.turn.as_ref());
             turn.is_some_and(|(group, since)| *group != request.group && now < *since + TURN_TIME)
         };
         if request.may_wait && request.partitions.iter().any(is_taken) {
             return false;
         }
-        for partition in &request.partitions {
-            self.expectation(&request.reader, *partition, now).turn = Some((request.group.clone(), now));
+        for &(partition, max_end) in &request.partitions {
+            let awaited = self.expectation(&request.reader, partition, now);
+            awaited.turn = Some((request.group.clone(), now));
+            awaited.max_end = Some((max_end, now));
         }
         true
+    }
+
+    /// Returns the offset with which to answer a reader's lookup of a partition's `end`.
+    pub fn end_for(
+        &self,
+        reader: &Reader,
+        partition: TopicIdPartition,
+        end: Offset,
+        now: Duration,
+    ) -> Offset {
+        let notes = self.readers.get(reader);
+        let limit = notes.and_then(|notes| notes.awaited.get(&partition)?.max_end);
+        limit
+            .filter(|(_, since)| now < *since + LIMIT_TIME)
+            .map_or(end, |(max_end, _)| end.min(max_end))
     }
 
     /// Notes a reader's fetch. `log` returns a partition's log start and why it last rose.
@@ -232,7 +254,7 @@ impl Starts {
                 continue;
             }
             awaited.found.retain(|(other, _)| Some(*other) != asker);
-            awaited.refused = None;
+            (awaited.refused, awaited.max_end) = (None, None);
             let turn = awaited.turn.take().map(|(group, _)| group);
             if awaited.found.is_empty() {
                 notes.awaited.remove(&partition);
@@ -378,11 +400,13 @@ pub(crate) mod tests {
         let request = |group: &str, may_wait| TurnRequest {
             group: group.parse().unwrap(),
             reader: Arc::clone(&own),
-            partitions: vec![p(1, 0)],
+            partitions: vec![(p(1, 0), Offset(7))],
             may_wait,
         };
         let at_once = ["x", "x", "y"].map(|group| starts.take_turn(&request(group, true), Duration::ZERO));
         assert_eq!(at_once, [true, true, false]);
+        let ends = [Duration::ZERO, LIMIT_TIME].map(|now| starts.end_for(&own, p(1, 0), Offset(9), now));
+        assert_eq!(ends, [Offset(7), Offset(9)]);
         for offset in [7, 30] {
             look_up(&mut starts, &own, offset);
             fetch(&mut starts, &own, offset);

@@ -3,7 +3,8 @@
 //! The member has started before the notes were kept, or its note was lost in a failover. Its
 //! current fetches prove nothing, since it may not have processed their records. So once the group
 //! has caught up elsewhere, the member gets the partition again, and starts once more by its own
-//! reset policy. Records that arrive during that rebalance lower the beginning, and cause another.
+//! reset policy. Its leader answers a lookup of the end with the end before that rebalance. If the
+//! member still starts behind it, the beginning is lowered, and another rebalance follows.
 
 use std::collections::BTreeMap;
 
@@ -64,7 +65,7 @@ impl Search {
                 };
                 if since_ms.abs_diff(now_ms) >= COMMIT_MS.unsigned_abs() && !owned.iter().any(is_behind) {
                     *self = Self::Restarted(unseen.iter().map(|one| (one.id, one.end)).collect());
-                    found.extend(unseen.iter().map(|one| Observation::Restart(one.id)));
+                    found.extend(unseen.iter().map(|one| Observation::Restart(one.id, one.end)));
                 }
             }
             _ => *self = Self::Waiting(now_ms, owned.iter().map(|one| (one.id, one.end)).collect()),
@@ -79,8 +80,10 @@ fn lowered(ends: &mut BTreeMap<TopicIdPartition, Offset>, owned: &[OwnedPartitio
     let lower = owned.iter().filter_map(|one| {
         let offset = one.position.offset()?;
         let owed = ends.remove(&one.id)?.max(one.start);
-        (!one.is_committed && owed < offset)
-            .then_some([Observation::Began(one.id, owed), Observation::Restart(one.id)])
+        (!one.is_committed && owed < offset).then_some([
+            Observation::Began(one.id, owed),
+            Observation::Restart(one.id, owed),
+        ])
     });
     lower.flatten().collect()
 }
@@ -109,7 +112,14 @@ mod tests {
         let found = (0..).zip(rounds).map(|(round, (committed, end))| {
             search.advance(&view(committed, (None, end)), round * COMMIT_MS)
         });
-        let expected = [&[][..], &[], &[], &[Observation::Restart(p(1, 1))], &[], &[]];
+        let expected = [
+            &[][..],
+            &[],
+            &[],
+            &[Observation::Restart(p(1, 1), Offset(6))],
+            &[],
+            &[],
+        ];
         assert_eq!(found.collect::<Vec<_>>(), expected);
     }
 
@@ -117,7 +127,7 @@ mod tests {
     fn record_that_arrives_during_the_rebalance_is_not_skipped() {
         let back = [
             Observation::Began(p(1, 1), Offset(5)),
-            Observation::Restart(p(1, 1)),
+            Observation::Restart(p(1, 1), Offset(5)),
         ];
         for (beginning, expected) in [(0, &[][..]), (5, &[]), (6, &back)] {
             let mut search = Search::Restarted([(p(1, 1), Offset(5))].into());

@@ -17,7 +17,7 @@ use crate::recorder::FailureKind::Invariant as By;
     clippy::unreadable_literal,
     reason = "seeds are written as the simulation prints and takes them"
 )]
-pub const KNOWN: [(Mutant, u64, FailureKind); 139] = [
+pub const KNOWN: [(Mutant, u64, FailureKind); 140] = [
     (Mutant::AcknowledgeBeforeSync, 0, By(Invariant::P18)),
     (Mutant::CountUnsyncedLeader, 0, By(Invariant::P18)),
     (Mutant::ResumeOldEpoch, 0, By(Invariant::P20)),
@@ -157,6 +157,7 @@ pub const KNOWN: [(Mutant, u64, FailureKind); 139] = [
     (Mutant::IgnoreTurns, 3000000023, By(Invariant::G15)),
     (Mutant::ForgetAssigner, 3000000013, By(Invariant::G15)),
     (Mutant::LeaveBeginningUnseen, 3000000005, By(Invariant::G15)),
+    (Mutant::KeepStalePosition, 3000000005, By(Invariant::G15)),
 ];
 
 /// Mutants that random simulation runs do not catch. Each is listed with the kind of test that
@@ -371,7 +372,7 @@ pub const OF_BUCKET: [Mutant; 21] = [
 ];
 
 /// The mutants that only a run of groups can catch.
-pub const OF_GROUPS: [Mutant; 23] = [
+pub const OF_GROUPS: [Mutant; 24] = [
     Mutant::ForgetBeginning,
     Mutant::GuessLogStart,
     Mutant::SkipAddedPartition,
@@ -395,6 +396,7 @@ pub const OF_GROUPS: [Mutant; 23] = [
     Mutant::IgnoreTurns,
     Mutant::ForgetAssigner,
     Mutant::LeaveBeginningUnseen,
+    Mutant::KeepStalePosition,
 ];
 
 /// True if the run of this seed has what it takes to catch the mutant.

@@ -407,6 +407,8 @@ pub enum Mutant {
     ForgetAssigner,
     /// G15: a beginning whose note was lost is not looked for again.
     LeaveBeginningUnseen,
+    /// G15: a running consumer keeps its position when its topic is deleted and created again.
+    KeepStalePosition,
 }
 
 /// True if this mutant is enabled for the current thread.

@@ -23,6 +23,8 @@ use super::offsets::{commit, committed, group_id};
 const NONE: i64 = -1;
 const EARLIEST: i64 = -2;
 const LATEST: i64 = -1;
+const OFFSET_OUT_OF_RANGE: i16 = 1;
+const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
 const ILLEGAL_GENERATION: i16 = 22;
 const UNKNOWN_MEMBER_ID: i16 = 25;
 const REBALANCE_IN_PROGRESS: i16 = 27;
@@ -223,6 +225,32 @@ async fn consumer_that_assigns_its_partitions_continues_where_it_began() -> Resu
     Ok(())
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn running_consumer_without_a_member_reads_a_recreated_topic_from_its_start() -> Result<()> {
+    let (cluster, address) = serve(&[]).await?;
+    let program = Program::of(&cluster);
+    produce(&program, "0", 5)?;
+    let mut consumer = Member::alone(&address, "billing", &[0]).await?;
+    wait::until("a coordinator", TIMEOUT, async || consumer.commit(5).await).await?;
+    let mut reader = KafkaClient::connect(&address).await?;
+    let mut error_at = async |offset| {
+        let request = fetch(&[(0, offset, 1000)]).with_max_wait_ms(0);
+        anyhow::Ok(reader.call(12, &request).await?.responses[0].partitions[0].error_code)
+    };
+    program.ok(&["topic", "delete", "t", "--yes"])?;
+    assert_eq!(error_at(5).await?, UNKNOWN_TOPIC_OR_PARTITION);
+    program.ok(&["topic", "create", "t", "-p", "1"])?;
+    produce(&program, "0", 8)?;
+
+    consumer.commit(5).await?;
+    assert_eq!(consumer.offsets().await?, [0], "the old position is not stored");
+    assert_eq!(error_at(5).await?, OFFSET_OUT_OF_RANGE);
+    consumer.group = "without-offsets";
+    assert_eq!(consumer.begin().await?, [0], "the end is answered with the start");
+    assert_eq!((error_at(5).await?, consumer.begin().await?), (0, vec![8]));
+    Ok(())
+}
+
 /// A member that started before the upgrade has left no note either.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn member_whose_beginning_was_not_seen_rejoins_and_gets_a_position() -> Result<()> {
@@ -244,10 +272,11 @@ async fn member_whose_beginning_was_not_seen_rejoins_and_gets_a_position() -> Re
     rebalance(&mut member).await?;
     produce(&program, "1", 1)?;
     member.join().await?;
-    assert_eq!(member.begin().await?, [0, 4]);
-    rebalance(&mut member).await?;
-    member.join().await?;
-    assert_eq!(member.begin().await?, [0, 3]);
+    assert_eq!(
+        member.begin().await?,
+        [0, 3],
+        "it gets the record of the rebalance"
+    );
     Ok(())
 }
 

@@ -118,7 +118,7 @@ impl Components<'_> {
         let others = Arc::new(Peers(metadata.peers().clone()));
         let succession = Succession::new(metadata.broker(), others.clone());
         let log = LogService::new(
-            Arc::clone(replicas),
+            (Arc::clone(replicas), &dispatcher),
             (metadata.clone(), succession.clone()),
             coordinators.clone(),
             validator,

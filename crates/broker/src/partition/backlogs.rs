@@ -6,11 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt as _;
+use tidelog_cluster::image::TopicImage;
 use tidelog_fair::Party;
 use tidelog_group::progress::FirstRecord;
+use tidelog_group::stale::{StalePosition, StalePositions, Visit, may_have_stale};
 use tidelog_group::starts::{Lookup, Reader, Start, TurnRequest};
 use tidelog_record::BatchHeader;
-use tidelog_types::{Isolation, Offset, SkipReason, TopicIdPartition, UNKNOWN_APPEND_MS};
+use tidelog_types::{Isolation, Offset, PartitionIndex, SkipReason, TopicIdPartition, UNKNOWN_APPEND_MS};
 use tokio::time::{Instant, timeout_at};
 
 use super::manager::ReplicaManager;
@@ -42,7 +44,7 @@ impl ReplicaManager {
     /// Returns false if the group must wait for its turn. An empty log needs none, since all of its
     /// readers start at the same offset.
     pub(crate) fn take_turn(&self, mut request: TurnRequest) -> bool {
-        request.partitions.retain(|id| {
+        request.partitions.retain(|(id, _)| {
             self.partition(*id)
                 .is_some_and(|own| own.tiers().log_start < own.status().log_end)
         });
@@ -72,6 +74,36 @@ impl ReplicaManager {
 
     pub(crate) fn expire_starts(&self) {
         self.context.starts.lock().expire(self.context.now());
+        self.context.stale.lock().expire(self.context.now());
+    }
+
+    /// Returns the offset with which to answer a reader's lookup of a partition's `end`.
+    pub(crate) fn end_for(&self, reader: &Reader, partition: TopicIdPartition, end: Offset) -> Offset {
+        let starts = self.context.starts.lock();
+        starts.end_for(reader, partition, end, self.context.now())
+    }
+
+    /// Notes a reader's positions in deleted topics, and keeps in the list those that were unknown.
+    pub(crate) fn note_stale(&self, reader: &Arc<Reader>, positions: &mut Vec<StalePosition>) {
+        self.context
+            .stale
+            .lock()
+            .note(reader, positions, self.context.now());
+    }
+
+    /// Applies a rule to a reader's request, if that may carry a position in a deleted topic.
+    pub(crate) fn with_stale<T>(
+        &self,
+        reader: impl FnOnce() -> Reader,
+        (topic, partition): (&TopicImage, PartitionIndex),
+        rule: impl FnOnce(&mut StalePositions, Visit<'_>) -> T,
+    ) -> Option<T> {
+        may_have_stale(topic, || self.clock().stamp_ms()).then(|| {
+            rule(
+                &mut self.context.stale.lock(),
+                Visit::new(&reader(), topic, partition),
+            )
+        })
     }
 
     /// Returns for each position why its log start last rose, and the first record from there on.

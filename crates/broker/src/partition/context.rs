@@ -25,6 +25,7 @@ use parking_lot::{Mutex, RwLock};
 use tidelog_archive::tier::DiskState;
 use tidelog_bucket::Bucket;
 use tidelog_fair::{Pool, Resources};
+use tidelog_group::stale::StalePositions;
 use tidelog_group::starts::Starts;
 use tidelog_log::LogStore;
 use tidelog_replica::link::LinkWork;
@@ -231,6 +232,7 @@ pub(crate) struct Context {
     pub(crate) retention: Retention,
     /// Where readers have started, for the coordinators of their groups.
     pub(crate) starts: Mutex<Starts>,
+    pub(crate) stale: Mutex<StalePositions>,
     /// Unset on a broker without a bucket.
     pub(crate) bucket: OnceLock<Bucket>,
     pub(crate) tier: TierState,

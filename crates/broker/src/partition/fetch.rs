@@ -54,12 +54,12 @@ pub struct PartitionFetch<P> {
 }
 
 impl<P> FetchRequest<P> {
-    /// Maps each partition identifier with `resolve`.
-    pub fn resolve<Q>(self, mut resolve: impl FnMut(P) -> Result<Q, Refusal>) -> FetchRequest<Q> {
+    /// Maps each partition identifier with `resolve`, which also gets the fetch offset.
+    pub fn resolve<Q>(self, mut resolve: impl FnMut(P, Offset) -> Result<Q, Refusal>) -> FetchRequest<Q> {
         let resolve = |fetch: Result<PartitionFetch<P>, Refusal>| {
             let fetch = fetch?;
             Ok(PartitionFetch {
-                partition: resolve(fetch.partition)?,
+                partition: resolve(fetch.partition, fetch.fetch_offset)?,
                 leader_epoch: fetch.leader_epoch,
                 fetched_epoch: fetch.fetched_epoch,
                 fetch_offset: fetch.fetch_offset,

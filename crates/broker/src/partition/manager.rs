@@ -98,6 +98,7 @@ impl ReplicaManager {
             events: Mutex::default(),
             retention: Retention::default(),
             starts: Mutex::default(),
+            stale: Mutex::default(),
             bucket: OnceLock::new(),
             tier: TierState::default(),
             points: CutState::default(),
@@ -294,7 +295,7 @@ impl ReplicaManager {
     ) -> FetchResponse {
         fetch::fetch(
             party,
-            request.resolve(|id| self.target(id)),
+            request.resolve(|id, _| self.target(id)),
             &self.context.fetch_budget,
             interrupt,
         )

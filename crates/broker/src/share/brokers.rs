@@ -94,6 +94,10 @@ impl Brokers {
             Call::Turn(request) => {
                 std::future::ready(Ok(Answer::HasTurn(self.replicas.take_turn(request)))).boxed()
             }
+            Call::Stale(reader, mut positions) => {
+                self.replicas.note_stale(&reader, &mut positions);
+                std::future::ready(Ok(Answer::Starts(Vec::new()))).boxed()
+            }
             Call::Waiting(positions) => {
                 let replicas = Arc::clone(&self.replicas);
                 Box::pin(async move { Ok(Answer::Waiting(replicas.backlogs(positions).await)) })

@@ -1,12 +1,14 @@
 //! The calls that the roles of a queue make to each other, and their answers.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use tidelog_cluster::ids::BrokerIncarnation;
 use tidelog_group::holds::{Disk, Needs};
 use tidelog_group::progress::FirstRecord;
-use tidelog_group::starts::{Start, TurnRequest};
+use tidelog_group::stale::StalePosition;
+use tidelog_group::starts::{Reader, Start, TurnRequest};
 use tidelog_record::{HeaderRef, NewRecord};
 use tidelog_share::dispatch::Coverage;
 use tidelog_share::scan::{Scan, ScanResult};
@@ -43,6 +45,8 @@ pub(super) enum Call {
     Starts(BTreeSet<TopicIdPartition>),
     /// Asks a leader to note a reader's next starts with a group.
     Turn(TurnRequest),
+    /// Reports a reader's positions in deleted topics. Its answer is an empty [`Answer::Starts`].
+    Stale(Arc<Reader>, Vec<StalePosition>),
     /// Asks a leader for the first record from each offset on, and why its log start last rose.
     Waiting(Vec<(TopicIdPartition, Offset)>),
     /// Asks for the room on a broker's disk.

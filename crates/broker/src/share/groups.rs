@@ -7,13 +7,14 @@ use std::time::Duration;
 use futures::future::join_all;
 use tidelog_cluster::image::ClusterImage;
 use tidelog_group::holds::{Disk, Needs};
+use tidelog_group::stale::StalePosition;
 use tidelog_group::starts::{Reader, Start, TurnRequest};
 use tidelog_types::limits::CONSUMER_OFFSETS_PARTITIONS;
 use tidelog_types::{
     BrokerId, ErrorCode, GroupId, Offset, PartitionIndex, Refusal, TopicId, TopicIdPartition,
     coordinator_partition,
 };
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::brokers::Brokers;
 use super::calls::{Answer, Backlog, Call};
@@ -108,22 +109,41 @@ impl Brokers {
     pub(crate) async fn take_turn(
         &self,
         (group, reader): (&GroupId, &Arc<Reader>),
-        partitions: &[TopicIdPartition],
+        partitions: Vec<(TopicIdPartition, Offset)>,
         until: Instant,
     ) {
-        for (leader, partitions) in self.by_leader(partitions.iter().copied(), |id| *id) {
-            loop {
-                let request = TurnRequest {
-                    group: group.clone(),
-                    reader: Arc::clone(reader),
-                    partitions: partitions.clone(),
-                    may_wait: Instant::now() < until,
-                };
-                if self.call_briefly(leader, Call::Turn(request)).await != Some(Answer::HasTurn(false)) {
-                    break;
+        let ask = |leader, partitions, may_wait| {
+            let request = TurnRequest {
+                group: group.clone(),
+                reader: Arc::clone(reader),
+                partitions,
+                may_wait,
+            };
+            self.call_briefly(leader, Call::Turn(request))
+        };
+        let mut leaders = self.by_leader(partitions, |(id, _)| *id);
+        let in_order = async {
+            while let Some(next) = leaders.first_entry() {
+                if ask(*next.key(), next.get().clone(), true).await == Some(Answer::HasTurn(false)) {
+                    sleep(TURN_PAUSE).await;
+                } else {
+                    next.remove();
                 }
-                sleep(TURN_PAUSE).await;
             }
+        };
+        let _ = timeout_at(until, in_order).await;
+        join_all(leaders.into_iter().map(|(leader, own)| ask(leader, own, false))).await;
+    }
+
+    /// Notes a reader's positions in deleted topics at all live brokers.
+    pub(crate) async fn report_stale(&self, reader: Reader, mut positions: Vec<StalePosition>) {
+        let (image, reader) = (self.metadata.image(), Arc::new(reader));
+        self.replicas.note_stale(&reader, &mut positions);
+        let others = image.brokers.keys().copied();
+        let others = others.filter(|id| image.is_unfenced(*id) && *id != self.own_id());
+        for part in positions.chunks(STARTS_PER_CALL) {
+            let report = |broker| self.call_briefly(broker, Call::Stale(Arc::clone(&reader), part.to_vec()));
+            join_all(others.clone().map(report)).await;
         }
     }
 

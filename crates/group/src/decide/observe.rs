@@ -31,7 +31,7 @@ pub(super) fn decide(
 /// Takes partitions from their owners, who then get them again. A classic group rebalances instead.
 fn restart(context: Context<'_>, group: &GroupId, observations: &[Observation]) -> Decision {
     let partitions = observations.iter().filter_map(|observation| match observation {
-        Observation::Restart(partition) => Some(*partition),
+        Observation::Restart(partition, _) => Some(*partition),
         _ => None,
     });
     let partitions: BTreeSet<_> = partitions.collect();
@@ -72,7 +72,7 @@ fn records(context: Context<'_>, group: &GroupId, observations: &[Observation]) 
                 partition,
                 raised(context, &positions, &mut uses, (partition, start), reason),
             ),
-            Observation::Restart(_) => continue,
+            Observation::Restart(..) => continue,
             Observation::Jumped(name, reason, count) => {
                 uses.skip(name, *reason, *count);
                 continue;

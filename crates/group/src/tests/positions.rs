@@ -263,7 +263,7 @@ fn classic_group_rebalances_for_a_new_topic_and_drops_stale_commits() {
 fn classic_members_rejoin_when_a_round_asks_for_it() {
     let mut bench = Bench::with_classic_member();
     assert_eq!(bench.beat(1, 1), None);
-    bench.observe(&[Observation::Restart(p(1, 0))]);
+    bench.observe(&[Observation::Restart(p(1, 0), Offset::ZERO)]);
     assert_eq!(bench.beat(1, 1), Some(ErrorCode::RebalanceInProgress));
 }
 

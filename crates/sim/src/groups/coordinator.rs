@@ -149,6 +149,8 @@ impl GroupBroker {
 
     fn observe(&mut self, leaders: &Leaders, group: &GroupId, observations: Vec<Observation>) {
         if !observations.is_empty() {
+            self.beginnings
+                .note_restarts(group, &observations, leaders.now.monotonic);
             self.call(leaders, |request| Command::Observe {
                 request,
                 group: group.clone(),
@@ -191,7 +193,7 @@ impl GroupBroker {
         let turn = TurnRequest {
             group: group.clone(),
             reader: Arc::clone(reader),
-            partitions: unknown,
+            partitions: self.beginnings.with_limits(group, &unknown),
             may_wait: true,
         };
         if !leaders.starts.take_turn(&turn, now.monotonic) {

@@ -11,7 +11,8 @@ use tidelog_cluster::{BrokerIncarnation, ClusterImage, Command, FeatureLevel, Me
 use tidelog_coordinator::Now;
 use tidelog_group::holds::{Demand, Disk, HeldLog, Needs, Pressure, give_way};
 use tidelog_group::progress::{self, Logs, waits_for_groups};
-use tidelog_group::starts::Starts;
+use tidelog_group::stale::{StalePositions, Visit, may_have_stale};
+use tidelog_group::starts::{Reader, Starts};
 use tidelog_history::account::{RecordId, Retention, WEEK};
 use tidelog_replica::retention::{Moment, Policy, plan_with_hold, start_for_size};
 use tidelog_replica::{EpochCache, LeaderProgress};
@@ -100,6 +101,7 @@ pub(super) struct Leaders {
     pub(super) image: ClusterImage,
     pub(super) logs: BTreeMap<TopicIdPartition, Log>,
     pub(super) starts: Starts,
+    pub(super) stale: StalePositions,
     index: u64,
     disk_bytes: u64,
 }
@@ -115,6 +117,7 @@ impl Leaders {
             image: ClusterImage::default(),
             logs: BTreeMap::new(),
             starts: Starts::default(),
+            stale: StalePositions::default(),
             index: 0,
             disk_bytes: disk_records * RECORD_BYTES,
         };
@@ -174,6 +177,18 @@ impl Leaders {
             internal: false,
             creator: None,
         }));
+    }
+
+    /// Applies a rule to a reader's request, if that may carry a position in a deleted topic.
+    pub(super) fn with_stale<T>(
+        &mut self,
+        reader: &Reader,
+        id: TopicIdPartition,
+        rule: impl FnOnce(&mut StalePositions, Visit<'_>) -> T,
+    ) -> Option<T> {
+        let topic = self.image.topic(id.topic_id)?;
+        may_have_stale(topic, || self.now.wall_ms)
+            .then(|| rule(&mut self.stale, Visit::new(reader, topic, id.partition)))
     }
 
     pub(super) fn delete(&mut self, topic_id: TopicId, at_once: bool) {

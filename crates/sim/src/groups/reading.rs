@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidelog_group::stale::{StalePosition, StalePositions};
 use tidelog_group::starts::{Lookup, Reader};
 use tidelog_group::{Command, MemberEpoch, MemberId, OffsetToCommit, Reply};
 use tidelog_types::{GroupId, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicIdPartition, TopicName};
@@ -77,12 +78,6 @@ impl Cursor {
             .is_some_and(|id| self.origin.is_none_or(|origin| origin == id.topic_id))
     }
 
-    /// True if a leader cannot judge the position, because it has no epoch.
-    pub(super) fn lacks_epoch(&self) -> bool {
-        self.position
-            .is_some_and(|(offset, epoch)| offset > Offset::ZERO && epoch.is_none())
-    }
-
     /// True if the client has read up to `end`, and has committed all that it ever will.
     pub(super) fn is_done(&self, end: Offset, commits: Commits) -> bool {
         let is_committed = match commits {
@@ -122,6 +117,23 @@ impl Reading {
             member.filter(|_| self.program.library.protocol == Protocol::Consumer),
             site,
         );
+    }
+
+    /// Lets the waiting fetches of a topic fail, because it is being deleted.
+    pub(super) fn fail_fetches(&self, deleted: &TopicName, site: &mut Site) {
+        let positions = self.cursors.iter().filter_map(|(named, cursor)| {
+            Some(StalePosition {
+                topic: named.0.clone(),
+                topic_id: cursor
+                    .resolve(named, site)
+                    .filter(|_| named.0 == *deleted)?
+                    .topic_id,
+                partition: named.1,
+                offset: cursor.position?.0,
+            })
+        });
+        let (mut positions, now) = (positions.collect(), site.leaders.now.monotonic);
+        site.leaders.stale.note(&self.reader, &mut positions, now);
     }
 
     fn ask(&mut self, member: Option<&(MemberId, MemberEpoch)>, site: &mut Site) {
@@ -175,6 +187,15 @@ impl Reading {
             return;
         }
         if member.is_none() {
+            offsets.retain(|one| {
+                let id = site.leaders.resolve(&one.topic, one.partition);
+                let bare = id.zip(one.offset).filter(|_| one.leader_epoch.is_none());
+                let is_stale = |(id, offset)| {
+                    site.leaders
+                        .with_stale(&self.reader, id, |stale, visit| stale.has(visit, offset))
+                };
+                bare.and_then(is_stale) != Some(true)
+            });
             site.broker
                 .assigners
                 .committed(group, || Reader::clone(&self.reader));
@@ -247,6 +268,15 @@ impl Fetch<'_> {
                 cursor.origin = Some(id.topic_id);
             }
         }
+        let leaders = &mut site.leaders;
+        if leaders.with_stale(self.reader, id, |stale, visit| stale.refuses(visit, offset)) == Some(true) {
+            (offset, epoch) = self.look_up(site);
+            site.leaders
+                .with_stale(self.reader, id, |stale, visit| stale.refuses(visit, offset));
+            if self.program.library.protocol == Protocol::Assign {
+                cursor.origin = Some(id.topic_id);
+            }
+        }
         self.note(offset, site);
         let (start, end) = (site.leaders.logs[&id].start, site.leaders.logs[&id].end());
         if !(start..=end).contains(&offset) {
@@ -287,11 +317,19 @@ impl Fetch<'_> {
     /// Sends ListOffsets, and returns the position that the reset policy chooses.
     fn look_up(&self, site: &mut Site) -> EpochOffset {
         let leaders = &mut site.leaders;
-        let log = &leaders.logs[&self.id];
-        let (offset, epoch) = match log.records.front().filter(|_| !self.program.is_latest) {
-            Some(first) => (log.start, first.epoch),
-            None => (log.end(), leaders.epoch(self.id)),
+        let starts_again = leaders.with_stale(self.reader, self.id, StalePositions::starts_again);
+        let (log, now) = (&leaders.logs[&self.id], leaders.now.monotonic);
+        let offset = if self.program.is_latest && starts_again != Some(true) {
+            leaders
+                .starts
+                .end_for(self.reader, self.id, log.end(), now)
+                .max(log.start)
+        } else {
+            log.start
         };
+        let record = log.records.get(offset.distance_from(log.start) as usize);
+        let epoch = record.map_or(leaders.epoch(self.id), |record| record.epoch);
+        leaders.with_stale(self.reader, self.id, |stale, visit| stale.found(visit, offset));
         leaders.starts.expect(
             (self.reader, 0),
             (self.id, Lookup::Found(offset)),

@@ -132,16 +132,18 @@ impl Story {
 
     fn recreate(&mut self, topic: &TopicName) -> Outcome {
         self.site.step(&format!("{topic} is deleted and created again"));
-        // A client that assigns its own partitions notices the new topic only by its epochs, and
-        // must do so before it commits ten minutes later.
+        // A client that assigns its own partitions must notice the new topic within ten minutes.
         let assigns = |group: &Group| {
             group.program.library.protocol == Protocol::Assign && group.program.topics.contains(topic)
         };
         for index in 0..self.groups.len() {
             let group = &self.groups[index];
             let is_hung = group.members.iter().any(|member| member.is_hung);
-            if assigns(group) && (is_hung || group.cursors().any(Cursor::lacks_epoch)) {
+            if assigns(group) && is_hung {
                 self.scale(index, 0);
+            }
+            for member in &self.groups[index].members {
+                member.reading.fail_fetches(topic, &mut self.site);
             }
         }
         // The unread records are counted as of the last round.

@@ -28,7 +28,7 @@ pub fn switch_everywhere(mutant: Mutant) {
 
 impl Mutant {
     /// All defined mutants.
-    pub const ALL: [Self; 190] = [
+    pub const ALL: [Self; 191] = [
         Self::AcknowledgeBeforeSync,
         Self::CountUnsyncedLeader,
         Self::ResumeOldEpoch,
@@ -219,6 +219,7 @@ impl Mutant {
         Self::IgnoreTurns,
         Self::ForgetAssigner,
         Self::LeaveBeginningUnseen,
+        Self::KeepStalePosition,
     ];
 
     /// Returns the mutant's command-line name. Every name has the prefix `mutant:`, so
@@ -415,6 +416,7 @@ impl Mutant {
             Self::IgnoreTurns => "mutant:ignore-turns",
             Self::ForgetAssigner => "mutant:forget-assigner",
             Self::LeaveBeginningUnseen => "mutant:leave-beginning-unseen",
+            Self::KeepStalePosition => "mutant:keep-stale-position",
         }
     }
 

@@ -120,6 +120,9 @@ impl<L: StateLog> GroupService<L> {
         let is_empty = offsets.is_empty();
         let mut deed = None;
         let is_alone = member.is_none() && !is_empty;
+        if let Some(rounds) = self.rounds.as_ref().filter(|_| is_alone && permit.is_none()) {
+            offsets.retain(|one| !rounds.is_stale(one, || caller.reader()));
+        }
         if is_alone && permit.is_none() && self.resets.note(caller, group) {
             let new = offsets.iter().map(|one| {
                 let offset = one.offset.map_or("none".to_owned(), |offset| offset.to_string());

@@ -12,12 +12,13 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use parking_lot::Mutex;
 use tidelog_cluster::level::SEVENTH;
-use tidelog_group::Observation;
 use tidelog_group::assigners::Assigners;
 use tidelog_group::beginnings::Beginnings;
 use tidelog_group::holds::{Pause, give_way};
 use tidelog_group::progress::{GroupPositions, Log, Logs, Passage, Report, Tracker};
+use tidelog_group::stale::{StalePositions, Visit};
 use tidelog_group::starts::{Reader, TURN_TIME};
+use tidelog_group::{Observation, OffsetToCommit};
 use tidelog_metadata::Metadata;
 use tidelog_types::{GroupId, Isolation, Offset, Refusal, TopicIdPartition};
 use tokio::sync::Notify;
@@ -187,7 +188,8 @@ impl GroupRounds {
             Duration::ZERO
         };
         let until = Instant::now() + wait;
-        self.brokers.take_turn((group, &reader), partitions, until).await;
+        let limited = self.beginnings.lock().with_limits(group, partitions);
+        self.brokers.take_turn((group, &reader), limited, until).await;
         let mut beginnings = self.beginnings.lock();
         for partition in partitions {
             beginnings.expect(group, *partition, &reader, self.started.elapsed());
@@ -211,6 +213,17 @@ impl GroupRounds {
             let now = self.started.elapsed();
             self.assigners.lock().expect(group, reader, partitions, now);
         }
+    }
+
+    /// True if a commit without a member repeats its reader's position in a deleted topic.
+    pub(super) fn is_stale(&self, commit: &OffsetToCommit, reader: impl FnOnce() -> Reader) -> bool {
+        let image = self.metadata.image();
+        let is_bare = commit.topic_id.is_none() && commit.leader_epoch.is_none();
+        let found = image.topic_by_name(&commit.topic).zip(commit.offset);
+        found.filter(|_| is_bare).is_some_and(|(topic, offset)| {
+            let has = |stale: &mut StalePositions, visit: Visit<'_>| stale.has(visit, offset);
+            self.replicas.with_stale(reader, (topic, commit.partition), has) == Some(true)
+        })
     }
 
     /// Notes that a commit without a member was queued.
@@ -429,6 +442,8 @@ impl GroupRounds {
             skips.entry(group).or_default().push(observation);
         }
         let write = |(group, skips): (GroupId, Vec<Observation>)| async move {
+            let now = self.started.elapsed();
+            self.beginnings.lock().note_restarts(&group, &skips, now);
             if let Err(error) = self.groups.observe(&group, &skips).await {
                 tracing::warn!(%group, ?skips, %error, "a group's skips or beginnings could not be stored");
             }

@@ -12,7 +12,7 @@ use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{ErrorCode, Offset, PartitionIndex, Refusal, TopicIdPartition};
 use tokio::time::Instant;
 
-use super::{LogService, plain};
+use super::{LogService, plain, stale};
 use crate::partition::{FetchPermit, FetchRequest, FetchResponse, Interrupt, PartitionData};
 use crate::service::access::authorizer::Direction;
 use crate::service::access::{Meter, Operation};
@@ -50,13 +50,22 @@ impl LogService {
         // Each run of one topic's partitions is authorized once. It counts those that were found.
         let mut runs: Vec<(TopicRef, Arc<TopicImage>, usize)> = Vec::new();
         let image = self.image();
-        let mut request = request.resolve(|(topic, index)| {
+        let mut failed = Vec::new();
+        let mut request = request.resolve(|(topic, index), offset| {
             if runs.last().is_none_or(|(last, ..)| *last != topic) {
-                let found = topic.find_authorized(&image, caller, Operation::Read)?;
+                let found = topic.find_authorized(&image, caller, Operation::Read);
+                let found = found.inspect_err(|_| {
+                    failed.extend(stale::in_deleted(&image, caller, (&topic, index), offset))
+                })?;
                 runs.push((topic, found, 0));
             }
-            let (_, found, count) = runs.last_mut().expect("the topic has a run");
-            self.partition_of(found, index).inspect(|_| *count += 1)
+            let (topic, found, count) = runs.last_mut().expect("the topic has a run");
+            let id = self.partition_of(found, index)?;
+            if stale::may_confuse(topic) {
+                self.check_position(caller, (found, index), offset)?;
+            }
+            *count += 1;
+            Ok(id)
         });
         drop(image);
         request.max_wait = request.max_wait.min(MAX_WAIT);
@@ -93,16 +102,21 @@ impl LogService {
                 .replicas
                 .expect_starts((caller.reader(), caller.port), refused);
         }
-        // The right may have been taken away while the fetch waited.
         let results = response.partitions.iter_mut().zip(ids);
-        let mut results = results.filter_map(|(result, id)| id.and(Some(result)));
-        for (topic, found, count) in runs.into_iter().filter(|_| checks_again) {
-            let allowed = topic.authorize_again(&found, caller, Operation::Read);
-            for result in results.by_ref().take(count) {
-                if let Err(refused) = &allowed {
+        let mut results = results.filter_map(|(result, id)| Some((result, id?)));
+        for (topic, found, count) in runs {
+            // The right may have been taken away while the fetch waited.
+            let allowed = checks_again.then(|| topic.authorize_again(&found, caller, Operation::Read));
+            for (result, (id, offset)) in results.by_ref().take(count) {
+                if let Some(Err(refused)) = &allowed {
                     *result = Err(refused.clone());
+                } else if result.is_err() && stale::may_confuse(&topic) {
+                    failed.push(stale::position(&found, id.partition, offset));
                 }
             }
+        }
+        if !failed.is_empty() {
+            Box::pin(self.report_stale(caller, failed)).await;
         }
         self.shared
             .metrics

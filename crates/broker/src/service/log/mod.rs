@@ -3,6 +3,7 @@
 //! - [`produce`], [`fetch`], [`offsets`], [`delete_records`], [`init_producer`]: one call each
 //! - [`session`]: keeps a reader's partitions between its fetches
 //! - [`plain`]: records outside a batch
+//! - `stale`: positions that readers bring from a deleted topic
 //! - `producer_ids`: allocates producer ids
 //! - [`leaders`]: queries local and remote partition leaders
 //! - [`succession`]: asks followers whether this broker still leads
@@ -17,6 +18,7 @@ pub mod plain;
 pub mod produce;
 pub mod producer_ids;
 pub mod session;
+mod stale;
 pub mod succession;
 
 use std::collections::BTreeMap;
@@ -33,6 +35,8 @@ use crate::metrics::Metrics;
 use crate::partition::ReplicaManager;
 use crate::service::access::Operation;
 use crate::service::{Caller, TopicRef};
+use crate::share::brokers::Brokers;
+use crate::share::dispatcher::Dispatcher;
 use crate::transaction::TransactionCoordinators;
 use crate::validator::BatchValidator;
 
@@ -49,6 +53,7 @@ pub struct LogService {
 
 struct LogServiceInner {
     replicas: Arc<ReplicaManager>,
+    brokers: Arc<Brokers>,
     metadata: Metadata,
     producer_ids: ProducerIds,
     succession: Succession,
@@ -66,7 +71,7 @@ struct Target {
 impl LogService {
     /// Creates the service of one broker.
     pub fn new(
-        replicas: Arc<ReplicaManager>,
+        (replicas, dispatcher): (Arc<ReplicaManager>, &Dispatcher),
         (metadata, succession): (Metadata, Succession),
         transactions: TransactionCoordinators,
         validator: Arc<BatchValidator>,
@@ -74,6 +79,7 @@ impl LogService {
     ) -> Self {
         let shared = LogServiceInner {
             replicas,
+            brokers: Arc::clone(dispatcher.brokers()),
             producer_ids: ProducerIds::new(metadata.clone()),
             succession,
             metadata,

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use tidelog_fair::gather;
+use tidelog_group::stale::StalePositions;
 use tidelog_group::starts::Lookup;
 use tidelog_types::{
     ErrorCode, Isolation, LeaderEpoch, Offset, PartitionIndex, ProducerState, Refusal, TopicIdPartition,
@@ -157,7 +158,26 @@ impl LogService {
         let target = self.resolve(caller, Operation::Describe, &query.topic, query.partition)?;
         let partition = self.shared.replicas.target(target.id)?;
         let party = caller.party();
-        let search = partition.list_offset(&party, query.leader_epoch, query.at, query.isolation);
+        let search = async {
+            let found = partition.list_offset(&party, query.leader_epoch, query.at, query.isolation);
+            let mut found = found.await?;
+            if caller.principal != Principal::Broker {
+                let (replicas, named) = (&self.shared.replicas, (&*target.topic, query.partition));
+                let reader = || caller.reader();
+                if query.at == OffsetQuery::Latest {
+                    // A reader that was made to start again is owed the records before the end.
+                    let owed = match replicas.with_stale(reader, named, StalePositions::starts_again) {
+                        Some(true) => Offset::ZERO,
+                        _ => replicas.end_for(&reader(), target.id, found.offset),
+                    };
+                    if owed < found.offset {
+                        (found.offset, found.record_epoch) = (owed.max(partition.log_start()?), None);
+                    }
+                }
+                replicas.with_stale(reader, named, |stale, visit| stale.found(visit, found.offset));
+            }
+            Ok(found)
+        };
         let Some(end) = search_end else {
             return search.await;
         };

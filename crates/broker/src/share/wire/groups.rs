@@ -4,12 +4,13 @@ use std::sync::Arc;
 
 use tidelog_group::holds::{Disk, Needs};
 use tidelog_group::progress::FirstRecord;
+use tidelog_group::stale::StalePosition;
 use tidelog_group::starts::{Jump, Reader, Start, TurnRequest};
 use tidelog_proto::internal::v1 as peer;
 use tidelog_types::{Offset, PartitionIndex, SkipReason, TopicIdPartition};
 
 use super::parts::{duration, ms, partition_from, partition_to};
-use crate::share::calls::{Answer, Backlog};
+use crate::share::calls::{Answer, Backlog, Call};
 
 pub(super) fn position_to((partition, offset): (TopicIdPartition, Offset)) -> peer::ShareRange {
     peer::ShareRange {
@@ -88,7 +89,7 @@ pub(super) fn turn_to(request: TurnRequest) -> peer::ShareTurn {
         user: request.reader.user.as_ref().map(ToString::to_string),
         client_id: request.reader.client_id.to_string(),
         host: request.reader.host.clone(),
-        partitions: request.partitions.into_iter().map(partition_to).collect(),
+        partitions: request.partitions.into_iter().map(position_to).collect(),
         may_wait: request.may_wait,
     }
 }
@@ -100,10 +101,41 @@ pub(super) fn turn_from(request: peer::ShareTurn) -> Option<TurnRequest> {
         partitions: request
             .partitions
             .iter()
-            .map(partition_from)
+            .map(position_from)
             .collect::<Option<_>>()?,
         may_wait: request.may_wait,
     })
+}
+
+pub(super) fn stale_to(reader: &Reader, positions: &[StalePosition]) -> peer::ShareStale {
+    let position = |one: &StalePosition| {
+        let (topic_id, partition) = (one.topic_id, one.partition);
+        position_to((TopicIdPartition { topic_id, partition }, one.offset))
+    };
+    peer::ShareStale {
+        user: reader.user.as_ref().map(ToString::to_string),
+        client_id: reader.client_id.to_string(),
+        host: reader.host.clone(),
+        positions: positions.iter().map(position).collect(),
+        topics: positions.iter().map(|one| one.topic.to_string()).collect(),
+    }
+}
+
+pub(super) fn stale_from(call: peer::ShareStale) -> Option<Call> {
+    let positions = call.positions.iter().zip(&call.topics).map(|(range, topic)| {
+        let (id, offset) = position_from(range)?;
+        Some(StalePosition {
+            topic: topic.parse().ok()?,
+            topic_id: id.topic_id,
+            partition: id.partition,
+            offset,
+        })
+    });
+    let positions = positions.collect::<Option<_>>()?;
+    Some(Call::Stale(
+        reader_from(call.user, call.client_id, call.host)?,
+        positions,
+    ))
 }
 
 pub(super) fn backlog_to((reason, waiting): Backlog) -> peer::ShareWaiting {

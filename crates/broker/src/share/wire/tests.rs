@@ -185,9 +185,18 @@ fn calls_round_trip() {
         Call::Turn(tidelog_group::starts::TurnRequest {
             group: "billing".parse().unwrap(),
             reader: reader(),
-            partitions: vec![partition()],
+            partitions: vec![(partition(), Offset::MAX)],
             may_wait: true,
         }),
+        Call::Stale(
+            reader(),
+            vec![tidelog_group::stale::StalePosition {
+                topic: "orders".parse().unwrap(),
+                topic_id: partition().topic_id,
+                partition: PartitionIndex(3),
+                offset: Offset(6),
+            }],
+        ),
         Call::Disk,
         Call::HasReader(PartitionIndex(3), TopicId::from_slice(&[7; 16]).unwrap()),
     ];

@@ -1,0 +1,77 @@
+//! Positions that readers bring from a deleted topic. [`tidelog_group::stale`] has the rules.
+
+use tidelog_cluster::image::{ClusterImage, TopicImage};
+use tidelog_cluster::level::SEVENTH;
+use tidelog_group::stale::{StalePosition, StalePositions, Visit};
+use tidelog_types::{ErrorCode, Offset, PartitionIndex, Refusal};
+
+use super::LogService;
+use crate::service::access::Operation;
+use crate::service::{Caller, TopicRef};
+
+/// False for a reader that sends both name and id, and so notices a new topic by itself.
+pub(super) const fn may_confuse(topic: &TopicRef) -> bool {
+    !matches!(topic, TopicRef::Named { id: Some(_), .. })
+}
+
+pub(super) fn position(topic: &TopicImage, partition: PartitionIndex, offset: Offset) -> StalePosition {
+    StalePosition {
+        topic: topic.name.clone(),
+        topic_id: topic.id,
+        partition,
+        offset,
+    }
+}
+
+/// Returns the position of a fetch whose topic was not found, if that topic is a deleted one.
+pub(super) fn in_deleted(
+    image: &ClusterImage,
+    caller: &Caller,
+    (topic, partition): (&TopicRef, PartitionIndex),
+    offset: Offset,
+) -> Option<StalePosition> {
+    let deleted = match topic {
+        TopicRef::Id(id) => image.deleted_topic(*id)?,
+        TopicRef::Named { name, id: None } => image
+            .deleted_topics_named(name.parse().ok()?)
+            .max_by_key(|topic| topic.deletion.map(|deletion| deletion.deleted_ms))?,
+        TopicRef::Named { .. } => return None,
+    };
+    let is_readable = deleted.partition(partition).is_some() && caller.may(Operation::Read, &deleted.name);
+    is_readable.then(|| position(deleted, partition, offset))
+}
+
+impl LogService {
+    /// Refuses a fetch from the caller's position in an earlier topic of this name.
+    pub(super) fn check_position(
+        &self,
+        caller: &Caller,
+        partition: (&TopicImage, PartitionIndex),
+        offset: Offset,
+    ) -> Result<(), Refusal> {
+        let refuses = |stale: &mut StalePositions, visit: Visit<'_>| stale.refuses(visit, offset);
+        if self
+            .shared
+            .replicas
+            .with_stale(|| caller.reader(), partition, refuses)
+            != Some(true)
+        {
+            return Ok(());
+        }
+        let text = format!(
+            "offset {offset} belongs to a deleted topic with the name {}",
+            partition.0.name
+        );
+        Err(Refusal::new(ErrorCode::OffsetOutOfRange, text).with_advice("read the new topic from its start"))
+    }
+
+    /// Reports the positions of a failed fetch to all brokers, as far as their topics are deleted.
+    /// The response waits for that, so that the next leader knows them before the reader comes.
+    pub(super) async fn report_stale(&self, caller: &Caller, mut positions: Vec<StalePosition>) {
+        let image = self.image();
+        positions.retain(|position| image.topic(position.topic_id).is_none());
+        if image.feature_level >= SEVENTH && !positions.is_empty() {
+            self.shared.brokers.report_stale(caller.reader(), positions).await;
+        }
+    }
+}
