@@ -38,7 +38,7 @@ fn remedy(error: &Error) -> Remedy {
         ErrorKind::Closed => Remedy::StartOver,
         ErrorKind::Corrupt | ErrorKind::Denied | ErrorKind::Unsupported => Remedy::AlertOperator,
         // Other non-retriable errors are the caller's mistake: MESSAGE_TOO_LARGE, INVALID_CONFIG, …
-        ErrorKind::InvalidArgument | ErrorKind::Refused(_) => Remedy::FixCaller,
+        ErrorKind::InvalidArgument | ErrorKind::Decode | ErrorKind::Refused(_) => Remedy::FixCaller,
         // Later versions of the client may add error kinds. Any other non-retriable error needs an
         // operator's attention.
         _ => Remedy::AlertOperator,

@@ -7,8 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use tidelog_record::Headers;
 use tidelog_tls::Identity;
 use tidelog_types::{BrokerId, ClusterId, HostPort, TopicId, TopicName, TopicPartition};
+use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
@@ -17,7 +19,10 @@ use crate::connection::{Channel, Connections};
 use crate::connector::{Authorization, Credentials};
 use crate::error::{Error, ErrorKind, Result};
 use crate::metadata::{HomeCluster, LeaderHint, Metadata, TopicEntry};
+use crate::propagator::Propagator;
+use crate::record::Record;
 use crate::renewal;
+use crate::runtime::{self, OnDrop};
 use crate::tokens::{TokenSource, Tokens};
 use crate::wire::RefusalWithHint;
 use crate::wire::metadata::GrpcMetadataSource;
@@ -63,12 +68,17 @@ pub struct ClientBuilder {
     authorization: Option<Authorization>,
     /// Set instead of `authorization`.
     token_source: Option<TokenSource>,
+    runtime: Option<Handle>,
+    propagator: Option<Arc<dyn Propagator>>,
 }
 
 /// The state that the clones of a client share.
 #[derive(Debug)]
 pub(crate) struct Inner {
     pub(crate) client_id: String,
+    /// Runs the client's own tasks, but not the application's hooks and handlers.
+    pub(crate) runtime: Handle,
+    propagator: Option<Arc<dyn Propagator>>,
     pub(crate) connections: Arc<Connections>,
     pub(crate) metadata: Arc<Metadata>,
     /// The coordinator of each group that this client has used (`coordinators.rs`).
@@ -113,6 +123,8 @@ impl Client {
             certs: None,
             authorization: None,
             token_source: None,
+            runtime: None,
+            propagator: None,
         }
     }
 
@@ -124,6 +136,12 @@ impl Client {
     /// Returns this client's id.
     pub fn client_id(&self) -> &str {
         &self.inner.client_id
+    }
+
+    /// Makes a new span continue the trace in a record's headers, if the client has a
+    /// [`Propagator`]. A handler's span is linked already.
+    pub fn link_span(&self, span: &tracing::Span, headers: &Headers) {
+        self.inner.link_span(span, headers);
     }
 
     /// Returns all partitions of a topic. Fetches metadata if the topic is not known yet.
@@ -237,6 +255,29 @@ impl ClientBuilder {
         self
     }
 
+    /// Runs the client's tasks and connections on this runtime, which needs I/O and timers.
+    ///
+    /// By default they run on the multi-thread tokio runtime that calls [`connect`](Self::connect).
+    /// For any other caller they run on a thread of this crate, which such clients share. Leases
+    /// and locks are therefore renewed while the program blocks. A test with paused time needs
+    /// `runtime(Handle::current())`.
+    ///
+    /// Calls work from any runtime or executor. Hooks and handlers run on the tokio runtime that
+    /// starts them. Once the client's runtime has ended, calls fail with [`ErrorKind::Closed`].
+    #[must_use]
+    pub fn runtime(mut self, runtime: Handle) -> Self {
+        self.runtime = Some(runtime);
+        self
+    }
+
+    /// Makes producers write the current trace into each record's headers, and handlers continue
+    /// it.
+    #[must_use]
+    pub fn propagator(mut self, propagator: impl Propagator) -> Self {
+        self.propagator = Some(Arc::new(propagator));
+        self
+    }
+
     /// Connects to the cluster. Returns when one broker has responded, and fails if none responds
     /// in time. An invalid bootstrap address fails immediately with [`ErrorKind::InvalidArgument`].
     /// A refused login or certificate fails with [`ErrorKind::Denied`].
@@ -244,7 +285,17 @@ impl ClientBuilder {
     /// The client is then permanently bound to that broker's cluster. An address whose broker
     /// belongs to another cluster causes [`ErrorKind::ForeignCluster`], both in this call and in
     /// later ones.
-    pub async fn connect(self) -> Result<Client> {
+    pub async fn connect(mut self) -> Result<Client> {
+        let runtime = self.runtime.take().unwrap_or_else(runtime::for_client);
+        let connected = AbortOnDropHandle::new(runtime.spawn(self.start())).await;
+        connected.unwrap_or_else(|error| match error.try_into_panic() {
+            Ok(panic) => std::panic::resume_unwind(panic),
+            Err(_) => Err(runtime::ended()),
+        })
+    }
+
+    /// Connects the client. This runs on the client's runtime.
+    async fn start(self) -> Result<Client> {
         let bootstrap = addresses(&self.bootstrap)?;
         let mut credentials = Credentials::load(self.certs, self.authorization)?;
         if let Some(source) = self.token_source {
@@ -258,9 +309,20 @@ impl ClientBuilder {
         let reachability = Arc::clone(connections.reachability());
         let metadata = Arc::new(Metadata::new(bootstrap, home, reachability));
         let source = GrpcMetadataSource(Arc::clone(&connections));
-        let refresher = tokio::spawn(Arc::clone(&metadata).run(source.clone()));
+        let closed = (Arc::clone(&metadata), Arc::clone(&connections));
+        let closer = OnDrop(move || {
+            closed.1.close();
+            closed.0.close();
+        });
+        let refreshing = Arc::clone(&metadata).run(source.clone());
+        let refresher = tokio::spawn(async move {
+            let _closer = closer;
+            refreshing.await;
+        });
         let inner = Inner {
             client_id: self.client_id,
+            runtime: Handle::current(),
+            propagator: self.propagator,
             connections,
             metadata,
             coordinators: Mutex::default(),
@@ -300,6 +362,20 @@ fn addresses(texts: &[String]) -> Result<Vec<HostPort>> {
 }
 
 impl Inner {
+    /// Adds the current trace to a record that has none.
+    pub(crate) fn add_trace(&self, record: &mut Record) {
+        if let Some(propagator) = &self.propagator {
+            propagator.write(record);
+        }
+    }
+
+    /// Makes a span that was not entered yet continue the trace in a record's headers.
+    pub(crate) fn link_span(&self, span: &tracing::Span, headers: &Headers) {
+        if let Some(propagator) = &self.propagator {
+            propagator.read(span, headers);
+        }
+    }
+
     /// Returns a broker's address from the metadata.
     pub(crate) fn address_of(&self, broker: BrokerId) -> Result<String> {
         self.metadata.address(Some(broker)).ok_or_else(|| {
@@ -342,37 +418,4 @@ impl Inner {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test(start_paused = true)]
-    async fn invalid_address_is_refused_before_connecting() {
-        let began = Instant::now();
-        for bad in [
-            "HOST",
-            "h:99999",
-            "h:0",
-            "https://h:7171",
-            "http://h:7171",
-            "::1:7171",
-            "one:1,two",
-            " , ",
-        ] {
-            let error = Client::builder([bad]).connect().await.unwrap_err();
-            assert_eq!(error.kind(), ErrorKind::InvalidArgument, "{bad}: {error}");
-            assert!(error.message().contains("bootstrap address"), "{bad}: {error}");
-            assert!(!error.is_retriable(), "{bad}");
-        }
-        assert_eq!(began.elapsed(), Duration::ZERO);
-    }
-
-    #[test]
-    fn bootstrap_list_is_split_and_deduplicated() {
-        let builder = Client::builder(["one:1, two:2,", "[::1]:3", "one:1"]);
-        let all = addresses(&builder.bootstrap).unwrap();
-        assert_eq!(
-            all.iter().map(HostPort::to_string).collect::<Vec<_>>(),
-            ["one:1", "two:2", "[::1]:3"]
-        );
-    }
-}
+mod tests;

@@ -11,6 +11,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::error::Error as StdError;
 use std::fmt;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -21,6 +22,7 @@ use tidelog_proto::framing::SplitPrefixBody;
 use tidelog_proto::keys;
 use tidelog_types::advice::{Explanation, HasAdvice};
 use tidelog_types::{BrokerId, ClusterId, HostPort};
+use tokio::runtime::Handle;
 use tokio::time::Instant;
 use tonic::codegen::{Service, http};
 use tonic::transport::Endpoint;
@@ -60,6 +62,9 @@ pub(crate) enum Lane {
 /// The connections of one client.
 #[derive(Debug)]
 pub(crate) struct Connections {
+    /// Runs the tasks of the connections.
+    runtime: Handle,
+    is_closed: AtomicBool,
     user_agent: String,
     credentials: Credentials,
     cluster: Arc<OnceLock<ClusterId>>,
@@ -93,14 +98,30 @@ pub(crate) struct NoResponse {
 }
 
 impl Connections {
+    /// Creates connections that run on the current runtime.
     pub(crate) fn new(client_id: &str, credentials: Credentials) -> Self {
         Self {
+            runtime: Handle::current(),
+            is_closed: AtomicBool::new(false),
             credentials,
             user_agent: user_agent(client_id),
             cluster: Arc::default(),
             channels: Mutex::default(),
             reachability: Arc::default(),
         }
+    }
+
+    /// Records that the runtime has ended.
+    pub(crate) fn close(&self) {
+        self.is_closed.store(true, Ordering::Relaxed);
+    }
+
+    /// Fails if the runtime has ended.
+    pub(crate) fn check_open(&self) -> Result<()> {
+        if self.is_closed.load(Ordering::Relaxed) {
+            return Err(crate::runtime::ended());
+        }
+        Ok(())
     }
 
     /// Returns the cluster id that is sent with every call. It is set once, from the first response
@@ -121,6 +142,7 @@ impl Connections {
 
     /// Like [`Self::to`], but prefers the connection of a member's session.
     pub(crate) fn to_coordinator(&self, address: &str) -> Result<Channel> {
+        self.check_open()?;
         let session = self.channels.lock()[Lane::Sessions as usize]
             .get(address)
             .cloned();
@@ -128,11 +150,13 @@ impl Connections {
     }
 
     pub(crate) fn in_lane(&self, lane: Lane, address: &str) -> Result<Channel> {
+        self.check_open()?;
         let channels = &mut self.channels.lock()[lane as usize];
         if let Some(channel) = channels.get(address) {
             return Ok(channel.clone());
         }
         let (endpoint, security_failure) = (self.endpoint(lane, address)?, SecurityFailure::default());
+        let _entered = self.runtime.enter();
         let inner = match &self.credentials {
             Credentials {
                 certs: None,

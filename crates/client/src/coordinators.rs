@@ -51,7 +51,7 @@ impl Inner {
     pub(crate) async fn until_fast_link(&self, group: &str, address: &str) {
         let recovery = async {
             while self.link_failure(group, address).await.is_some() {
-                tokio::time::sleep(LOOKUP_TIMEOUT).await;
+                crate::runtime::sleep(LOOKUP_TIMEOUT).await;
             }
         };
         tokio::select! {
@@ -79,7 +79,7 @@ impl Inner {
                 let text = format!("the group coordinator at {address} was replaced before it responded");
                 return Error::new(ErrorKind::Unreachable, text);
             }
-            tokio::time::sleep(LOOKUP_INTERVAL).await;
+            crate::runtime::sleep(LOOKUP_INTERVAL).await;
         }
     }
 

@@ -58,10 +58,7 @@ impl EncodedRecord for QueueRecord {
     }
 
     fn frame(&self, part: RecordPart) -> Option<SchemaFrame<'_>> {
-        let headers = self
-            .headers
-            .iter()
-            .map(|header| (header.key.as_bytes(), header.value.as_deref()));
+        let headers = self.headers.iter().map(|header| (header.key, header.value));
         SchemaFrame::read(part, self.part(part)?, headers)
     }
 }

@@ -23,7 +23,8 @@ pub enum ErrorKind {
     /// The call timed out. [`Error::maybe_written`] shows whether a record may still be in the log.
     /// Retriable.
     TimedOut,
-    /// The producer, consumer or worker was closed: create a new one. Not retriable.
+    /// The producer, consumer or worker was closed, or the client's runtime has ended: create a new
+    /// one. Not retriable.
     Closed,
     /// The producer's buffer is full: wait, or use the call that waits for space. Retriable.
     BufferFull,
@@ -31,6 +32,9 @@ pub enum ErrorKind {
     InvalidArgument,
     /// Data fails its checksum or does not parse: alert the cluster's operator. Not retriable.
     Corrupt,
+    /// A record's key or value is not what the program expects: it is null, malformed, or of
+    /// another type. Set the record aside, or fix its producer. Not retriable.
+    Decode,
     /// The login or a certificate was refused, or this client is not permitted to make the call.
     /// Not retriable.
     Denied,

@@ -164,6 +164,6 @@ pub(crate) async fn request<W: LeaderOperation>(
         if wake >= deadline {
             return Err(failure.final_if_unknown_topic());
         }
-        tokio::time::sleep_until(wake).await;
+        crate::runtime::sleep_until(wake).await;
     }
 }

@@ -45,7 +45,7 @@
 //! tokio = { version = "1", features = ["rt-multi-thread", "macros"] }
 //! ```
 //!
-//! It needs Rust 1.100, and runs on the tokio runtime in which the client was created. It needs no
+//! It needs Rust 1.100, works with [any runtime](ClientBuilder::runtime), and needs no
 //! `protoc`. The Cargo features `avro`, `protobuf` and `json` add the module `typed`, which encodes
 //! and decodes values by the registry's schemas.
 //!
@@ -84,6 +84,7 @@ mod acks;
 mod admin;
 mod admin_types;
 mod backoff;
+pub mod blocking;
 mod client;
 mod connection;
 mod connector;
@@ -97,12 +98,14 @@ mod metadata;
 mod offsets;
 mod pace;
 mod producer;
+mod propagator;
 mod queue;
 mod queue_types;
 mod reachability;
 mod record;
 mod refusal;
 mod renewal;
+mod runtime;
 #[cfg(test)]
 mod testing;
 mod tokens;
@@ -171,12 +174,13 @@ pub use encoded::EncodedRecord;
 pub use error::{Error, ErrorKind, Result};
 pub use offsets::{OffsetAt, PartitionOffset};
 pub use producer::{DeliveryFuture, OnceFuture, Producer, ProducerBuilder, SendError};
+pub use propagator::Propagator;
 pub use queue::{Confirmation, Message, QueueSender, Worker, WorkerBuilder};
 pub use queue_types::{
     Acknowledgement, Hindrance, Outcome, QueueMessage, QueueRecord, ReceiveOptions, ReceivedMessages,
     RecordPosition,
 };
-pub use record::{ConsumedRecord, Header, OnceMetadata, Record, RecordMetadata};
+pub use record::{ConsumedRecord, Header, IntoBytes, OnceMetadata, Record, RecordMetadata};
 pub use refusal::Refusal;
 pub use tidelog_types::bucket::{PartitionTiers, RestorePoint};
 pub use transactions::{Transaction, TransactionalProducer, TransactionsBuilder};

@@ -175,10 +175,15 @@ impl Metadata {
         });
     }
 
-    /// Returns an error if the client's addresses currently lead only to brokers of a different
-    /// cluster.
+    /// Records that the runtime has ended, and wakes every call that waits for metadata.
+    pub(crate) fn close(&self) {
+        self.change(|snapshot| snapshot.final_error = Some(crate::runtime::ended()));
+    }
+
+    /// Fails if the client's addresses currently lead only to brokers of a different cluster, or if
+    /// its runtime has ended.
     pub(crate) fn check_cluster(&self) -> Result<()> {
-        self.snapshot.borrow().foreign_error.clone().map_or(Ok(()), Err)
+        self.snapshot.borrow().final_error.clone().map_or(Ok(()), Err)
     }
 
     /// Returns the topic's entry, waiting until it is known. If the topic is still unknown at
@@ -198,7 +203,7 @@ impl Metadata {
         loop {
             {
                 let snapshot = changes.borrow_and_update();
-                if let Some(error) = &snapshot.foreign_error {
+                if let Some(error) = &snapshot.final_error {
                     return Err(error.clone());
                 }
                 match snapshot.topic(name) {
@@ -211,7 +216,7 @@ impl Metadata {
                 }
             }
             self.request_refresh();
-            if tokio::time::timeout_at(deadline, changes.changed())
+            if crate::runtime::timeout_at(deadline, changes.changed())
                 .await
                 .is_err()
             {
@@ -240,7 +245,7 @@ impl Metadata {
         while changes.borrow_and_update().request_number < next {
             self.check_cluster()?;
             self.request_refresh();
-            if tokio::time::timeout_at(deadline, changes.changed())
+            if crate::runtime::timeout_at(deadline, changes.changed())
                 .await
                 .is_err()
             {
@@ -256,7 +261,7 @@ impl Metadata {
         while changes.borrow_and_update().answers == 0 {
             self.check_cluster()?;
             self.check_login()?;
-            if tokio::time::timeout_at(deadline, changes.changed())
+            if crate::runtime::timeout_at(deadline, changes.changed())
                 .await
                 .is_err()
             {
@@ -272,7 +277,7 @@ impl Metadata {
         let deadline = Instant::now() + timeout;
         while changes.borrow_and_update().id(name) == Some(id) {
             self.request_refresh();
-            if tokio::time::timeout_at(deadline, changes.changed())
+            if crate::runtime::timeout_at(deadline, changes.changed())
                 .await
                 .is_err()
             {
@@ -403,7 +408,7 @@ impl Metadata {
                 Some(answered) = in_flight.next() => if answered || in_flight.is_empty() {
                     return answered;
                 },
-                () = tokio::time::sleep(delay), if has_capacity => in_flight.push(self.fetch_from_next(fetch)),
+                () = crate::runtime::sleep(delay), if has_capacity => in_flight.push(self.fetch_from_next(fetch)),
             }
         }
     }
@@ -437,10 +442,10 @@ impl Metadata {
 
     fn failed(&self, error: Error) {
         let choices = self.snapshot.borrow().brokers.len() + self.bootstrap.len();
-        let foreign_error = self.home.failed(&error, choices, Instant::now());
-        if let Some(foreign_error) = foreign_error.filter(|_| self.check_cluster().is_ok()) {
-            tracing::warn!(error = %foreign_error, "this client can no longer reach its cluster");
-            self.change(|snapshot| snapshot.foreign_error = Some(foreign_error));
+        let final_error = self.home.failed(&error, choices, Instant::now());
+        if let Some(final_error) = final_error.filter(|_| self.check_cluster().is_ok()) {
+            tracing::warn!(error = %final_error, "this client can no longer reach its cluster");
+            self.change(|snapshot| snapshot.final_error = Some(final_error));
         }
         let is_refusal = error.is_login_refusal();
         let mut wanted = self.wanted.lock();
@@ -486,7 +491,7 @@ impl Metadata {
             }
             Ok(())
         };
-        tokio::time::timeout(BOOTSTRAP_CHECK_TIMEOUT, mixed)
+        crate::runtime::timeout(BOOTSTRAP_CHECK_TIMEOUT, mixed)
             .await
             .unwrap_or(Ok(()))
     }
@@ -498,11 +503,11 @@ impl Metadata {
         loop {
             if self.refresh_once(&fetch).await {
                 pauses = crate::backoff::delays();
-                let _ = tokio::time::timeout(MIN_INTERVAL, self.topic_added.notified()).await;
-                let _ = tokio::time::timeout(MAX_AGE, self.refresh_requested.notified()).await;
+                let _ = crate::runtime::timeout(MIN_INTERVAL, self.topic_added.notified()).await;
+                let _ = crate::runtime::timeout(MAX_AGE, self.refresh_requested.notified()).await;
             } else {
                 let pause = pauses.next().unwrap_or(crate::backoff::LONGEST);
-                tokio::time::sleep(pause.max(MIN_INTERVAL)).await;
+                crate::runtime::sleep(pause.max(MIN_INTERVAL)).await;
             }
         }
     }

@@ -4,9 +4,11 @@ use std::fmt;
 use std::time::Duration;
 
 use bytes::Bytes;
+use tidelog_record::Headers;
 use tidelog_types::TopicName;
 
-use crate::record::Header;
+use crate::error::Result;
+use crate::record::Record;
 
 /// Maximum number of acknowledgements in one request.
 pub(crate) const MAX_ACKNOWLEDGEMENTS: usize = 1000;
@@ -27,14 +29,32 @@ pub struct QueueRecord {
     /// The value; `None` is null.
     pub value: Option<Bytes>,
     /// The headers, in their stored order.
-    pub headers: Vec<Header>,
+    pub headers: Headers,
 }
 
 impl QueueRecord {
+    /// Creates the record that a worker would get from `offset`, for a unit test. Partition and
+    /// timestamp are 0 unless `record` sets them. Fails if the topic's name is invalid.
+    pub fn new(record: Record, offset: u64) -> Result<Self> {
+        Ok(Self {
+            topic: record.topic.parse()?,
+            partition: record.partition.unwrap_or_default(),
+            offset,
+            timestamp_ms: record.timestamp_ms.unwrap_or_default(),
+            headers: record.stored_headers(),
+            key: record.key,
+            value: record.value,
+        })
+    }
+
     /// Returns the value of the last header with this key, unless that is missing or null.
     pub fn header(&self, key: &str) -> Option<&[u8]> {
-        let last = self.headers.iter().rfind(|header| header.key == key)?;
-        last.value.as_deref()
+        self.headers.last(key).flatten()
+    }
+
+    /// Returns a record for `topic` with the same key, value and headers. It gets a new timestamp.
+    pub fn to_record(&self, topic: impl Into<String>) -> Record {
+        Record::copy(topic.into(), self.key.clone(), self.value.clone(), &self.headers)
     }
 
     /// Returns the record's topic, partition and offset.

@@ -1,8 +1,48 @@
 //! Records as an application sends and reads them.
 
-use bytes::Bytes;
-use tidelog_record::Headers;
+use std::borrow::Cow;
+
+use bytes::{Bytes, BytesMut};
+use tidelog_record::{HeaderView, Headers};
 use tidelog_types::{MESSAGE_ID_HEADER, PartitionIndex, TopicId, TopicName, TopicPartition};
+
+use crate::error::Result;
+
+/// A key, a value or a header's value. An owned buffer is moved, and a borrowed one is copied.
+pub trait IntoBytes {
+    /// Returns the bytes.
+    fn into_bytes(self) -> Bytes;
+}
+
+impl<T: AsRef<[u8]> + ?Sized> IntoBytes for &T {
+    fn into_bytes(self) -> Bytes {
+        Bytes::copy_from_slice(self.as_ref())
+    }
+}
+
+impl<const N: usize> IntoBytes for [u8; N] {
+    fn into_bytes(self) -> Bytes {
+        Bytes::copy_from_slice(&self)
+    }
+}
+
+impl IntoBytes for Cow<'_, str> {
+    fn into_bytes(self) -> Bytes {
+        self.into_owned().into()
+    }
+}
+
+macro_rules! moved_into_bytes {
+    ($($owned:ty),+) => {$(
+        impl IntoBytes for $owned {
+            fn into_bytes(self) -> Bytes {
+                Bytes::from(self)
+            }
+        }
+    )+};
+}
+
+moved_into_bytes!(Bytes, BytesMut, String, Vec<u8>, Box<[u8]>);
 
 /// A record's header. Keys may repeat.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -62,24 +102,24 @@ impl Record {
 
     /// Sets the key.
     #[must_use]
-    pub fn key(mut self, key: impl Into<Bytes>) -> Self {
-        self.key = Some(key.into());
+    pub fn key(mut self, key: impl IntoBytes) -> Self {
+        self.key = Some(key.into_bytes());
         self
     }
 
     /// Sets the value.
     #[must_use]
-    pub fn value(mut self, value: impl Into<Bytes>) -> Self {
-        self.value = Some(value.into());
+    pub fn value(mut self, value: impl IntoBytes) -> Self {
+        self.value = Some(value.into_bytes());
         self
     }
 
     /// Adds a header.
     #[must_use]
-    pub fn header(mut self, key: impl Into<String>, value: impl Into<Bytes>) -> Self {
+    pub fn header(mut self, key: impl Into<String>, value: impl IntoBytes) -> Self {
         self.headers.push(Header {
             key: key.into(),
-            value: Some(value.into()),
+            value: Some(value.into_bytes()),
         });
         self
     }
@@ -112,7 +152,7 @@ impl Record {
     /// Sets the id by which [`Producer::send_once`](crate::Producer::send_once) detects duplicates.
     /// It is the header `tidelog.message-id`.
     #[must_use]
-    pub fn message_id(self, id: impl Into<Bytes>) -> Self {
+    pub fn message_id(self, id: impl IntoBytes) -> Self {
         self.header(MESSAGE_ID_HEADER, id)
     }
 
@@ -141,6 +181,29 @@ impl Record {
     #[must_use]
     pub fn priority(self, priority: u8) -> Self {
         self.header("tidelog.priority", priority.to_string())
+    }
+
+    /// Creates a record with the content of one that was read.
+    pub(crate) fn copy(topic: String, key: Option<Bytes>, value: Option<Bytes>, headers: &Headers) -> Self {
+        let headers = headers.iter().map(|header| Header {
+            key: header.key_text().into_owned(),
+            value: headers.share(header),
+        });
+        Self {
+            key,
+            value,
+            headers: headers.collect(),
+            ..Self::to(topic)
+        }
+    }
+
+    /// Returns the headers as a reader gets them.
+    pub(crate) fn stored_headers(&self) -> Headers {
+        let headers = self.headers.iter().map(|header| HeaderView {
+            key: header.key.as_bytes(),
+            value: header.value.as_deref(),
+        });
+        headers.collect()
     }
 
     /// Returns an upper bound for the record's size in a batch, in bytes. This amount of buffer
@@ -210,11 +273,67 @@ pub struct ConsumedRecord {
 }
 
 impl ConsumedRecord {
+    /// Creates the record that a consumer would read at `offset`, for a unit test. Partition and
+    /// timestamp are 0 unless `record` sets them. Fails if the topic's name is invalid.
+    ///
+    /// ```
+    /// use tidelog_client::{ConsumedRecord, Record};
+    ///
+    /// let order = ConsumedRecord::new(Record::to("orders").key("ada").header("type", "order"), 7)?;
+    /// assert_eq!(order.header("type"), Some(b"order".as_slice()));
+    /// # Ok::<(), tidelog_client::Error>(())
+    /// ```
+    pub fn new(record: Record, offset: u64) -> Result<Self> {
+        Ok(Self {
+            topic: record.topic.parse()?,
+            topic_id: TopicId::from_slice(&[1; 16]).expect("an id has 16 bytes"),
+            partition: record.partition.unwrap_or_default(),
+            offset,
+            leader_epoch: 0,
+            timestamp_ms: record.timestamp_ms.unwrap_or_default(),
+            headers: record.stored_headers(),
+            key: record.key,
+            value: record.value,
+        })
+    }
+
+    /// Returns the value of the last header with this key, unless that is missing or null.
+    pub fn header(&self, key: &str) -> Option<&[u8]> {
+        self.headers.last(key).flatten()
+    }
+
+    /// Returns a record for `topic` with the same key, value and headers. It gets a new timestamp.
+    pub fn to_record(&self, topic: impl Into<String>) -> Record {
+        Record::copy(topic.into(), self.key.clone(), self.value.clone(), &self.headers)
+    }
+
     /// Returns the partition from which the record was read.
     pub fn topic_partition(&self) -> TopicPartition {
         TopicPartition {
             topic: self.topic.clone(),
             partition: PartitionIndex(self.partition),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::queue_types::QueueRecord;
+
+    #[test]
+    fn read_record_is_copied_with_null_and_repeated_headers() {
+        let borrowed = String::from("ada");
+        let to = |topic| {
+            let record = Record::to(topic).key(borrowed.as_str()).header("a", "1");
+            record.null_header("b").header("a", &borrowed).header("c", "")
+        };
+        let consumed = ConsumedRecord::new(to("in").partition(3).timestamp_ms(5), 7).unwrap();
+        let queued = QueueRecord::new(to("in").partition(3).timestamp_ms(5), 7).unwrap();
+        assert_eq!(consumed.headers, queued.headers);
+        assert_eq!(consumed.header("a"), Some(b"ada".as_slice()));
+        assert_eq!((queued.header("b"), queued.header("c")), (None, Some(&[][..])));
+        assert_eq!(consumed.to_record("out"), to("out"));
+        assert_eq!(queued.to_record("out"), to("out"));
     }
 }

@@ -8,7 +8,7 @@ use crate::compress::compress;
 use crate::compression::Compression;
 use crate::header::{ID_EXPIRY_MARK, seal};
 use crate::validate::NO_TIMESTAMP;
-use crate::varint::{len_i64, put_i64};
+use crate::varint::{len_i64, put_i64, put_nullable};
 use crate::{
     Attributes, Batch, BatchHeader, BuildError, HEADER_BYTES, MAX_OPENED_BYTES, MAX_RECORDS_PER_BATCH, marker,
 };
@@ -318,14 +318,4 @@ fn framed(body_bytes: usize) -> usize {
 
 fn nullable_len(bytes: Option<&[u8]>) -> usize {
     bytes.map_or(1, |bytes| len_i64(bytes.len() as i64) + bytes.len())
-}
-
-fn put_nullable(out: &mut Vec<u8>, bytes: Option<&[u8]>) {
-    match bytes {
-        None => put_i64(out, -1),
-        Some(bytes) => {
-            put_i64(out, bytes.len() as i64);
-            out.extend_from_slice(bytes);
-        }
-    }
 }

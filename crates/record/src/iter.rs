@@ -7,7 +7,7 @@ use std::iter::FusedIterator;
 use bytes::Bytes;
 use tidelog_types::Offset;
 
-use crate::varint::{take_i32, take_i64};
+use crate::varint::{put_nullable, take_i32, take_i64};
 use crate::{BatchHeader, RecordError};
 
 /// Minimum size of a record header: two length bytes.
@@ -141,6 +141,22 @@ impl Headers {
     /// Returns a header's value as `Bytes` that share the batch's buffer.
     pub fn share(&self, header: HeaderView<'_>) -> Option<Bytes> {
         header.value.map(|value| self.raw.slice_ref(value))
+    }
+}
+
+/// Copies the headers into a buffer of their own.
+impl<'a> FromIterator<HeaderView<'a>> for Headers {
+    fn from_iter<I: IntoIterator<Item = HeaderView<'a>>>(headers: I) -> Self {
+        let (mut raw, mut count) = (Vec::new(), 0);
+        for header in headers {
+            put_nullable(&mut raw, Some(header.key));
+            put_nullable(&mut raw, header.value);
+            count += 1;
+        }
+        Self {
+            raw: raw.into(),
+            count,
+        }
     }
 }
 

@@ -22,6 +22,17 @@ pub(crate) fn put_i64(out: &mut Vec<u8>, value: i64) {
     out.push(rest as u8);
 }
 
+/// Appends bytes behind their length, which is -1 for null.
+pub(crate) fn put_nullable(out: &mut Vec<u8>, bytes: Option<&[u8]>) {
+    match bytes {
+        None => put_i64(out, -1),
+        Some(bytes) => {
+            put_i64(out, bytes.len() as i64);
+            out.extend_from_slice(bytes);
+        }
+    }
+}
+
 /// Reads an i64 from the front of `bytes`. Returns `None` if it is truncated, too long or out of
 /// range.
 pub(crate) fn take_i64(bytes: &mut &[u8]) -> Option<i64> {

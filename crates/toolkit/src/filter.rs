@@ -94,7 +94,7 @@ fn first_other(usual: bool, mut verdicts: impl Iterator<Item = Option<bool>>) ->
 
 #[cfg(test)]
 mod tests {
-    use tidelog_client::{Headers, TopicId};
+    use tidelog_client::Record;
 
     use super::*;
 
@@ -103,20 +103,8 @@ mod tests {
             value: vec![regex::bytes::Regex::new(pattern).unwrap().into()],
             ..Filter::default()
         };
-        filter.matches(
-            &ConsumedRecord {
-                topic: "t".parse().unwrap(),
-                topic_id: TopicId::from_slice(&[1; 16]).unwrap(),
-                partition: 0,
-                offset: 0,
-                leader_epoch: 0,
-                timestamp_ms: 0,
-                key: None,
-                value: Some(value.to_owned().into()),
-                headers: Headers::default(),
-            },
-            JsonParts::NONE,
-        )
+        let record = ConsumedRecord::new(Record::to("t").value(value), 0).unwrap();
+        filter.matches(&record, JsonParts::NONE)
     }
 
     #[test]

@@ -55,10 +55,6 @@ impl<'a> From<&'a ConsumedRecord> for ShownRecord<'a> {
 impl<'a> From<&'a QueueRecord> for ShownRecord<'a> {
     /// Queues do not report leader epochs, so the epoch is 0.
     fn from(record: &'a QueueRecord) -> Self {
-        let headers = record.headers.iter().map(|header| ShownHeader {
-            key: header.key.as_bytes(),
-            value: header.value.as_deref(),
-        });
         Self {
             topic: record.topic.as_str(),
             partition: record.partition,
@@ -67,7 +63,7 @@ impl<'a> From<&'a QueueRecord> for ShownRecord<'a> {
             timestamp_ms: record.timestamp_ms,
             key: record.key.as_deref(),
             value: record.value.as_deref(),
-            headers: headers.collect(),
+            headers: shown_headers(&record.headers).collect(),
             json: JsonParts::NONE,
         }
     }

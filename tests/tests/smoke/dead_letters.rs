@@ -327,7 +327,7 @@ async fn forged_letters(client: &Client, sqs: &SqsClient) -> Result<()> {
         .record
         .headers
         .iter()
-        .map(|header| (header.key.clone(), header.value.clone()));
+        .map(|header| (header.key_text(), header.value));
     for codec in [Compression::None, Compression::Zstd] {
         let copy = headers
             .clone()

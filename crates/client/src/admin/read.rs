@@ -83,7 +83,7 @@ impl Admin {
             if Instant::now() + pause >= deadline {
                 break;
             }
-            tokio::time::sleep(pause).await;
+            crate::runtime::sleep(pause).await;
         }
         let text = format!(
             "the leader of {partition} returned no records, possibly because of a fetch quota; try again"

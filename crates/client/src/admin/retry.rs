@@ -71,7 +71,7 @@ impl Retry {
             let left = self.deadline.saturating_duration_since(Instant::now());
             tracing::warn!(%error, "request failed; retrying for up to {} s", left.as_secs());
         }
-        tokio::time::sleep_until(wake).await;
+        crate::runtime::sleep_until(wake).await;
         Ok(())
     }
 }

@@ -99,7 +99,7 @@ async fn run(
         let message = format!("the broker did not respond to a fetch within {RESPONSE_TIMEOUT:?}");
         Error::new(ErrorKind::TimedOut, message)
     };
-    let mut answers = tokio::time::timeout(RESPONSE_TIMEOUT, opening)
+    let mut answers = crate::runtime::timeout(RESPONSE_TIMEOUT, opening)
         .await
         .map_err(|_| silent())??;
     let (mut open, mut pace) = (BTreeMap::<u64, OpenFetch>::new(), Pace::default());
@@ -143,7 +143,7 @@ fn ended() -> Error {
 /// Sleeps until `at`, or forever if it is `None`.
 pub(super) async fn sleep_until(at: Option<Instant>) {
     match at {
-        Some(at) => tokio::time::sleep_until(at).await,
+        Some(at) => crate::runtime::sleep_until(at).await,
         None => std::future::pending().await,
     }
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use tidelog_types::{PartitionIndex, TopicId, TopicName, TopicPartition};
+use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -196,13 +197,14 @@ impl GroupConsumerBuilder {
             closing: closed,
             incarnation: shared.identity().incarnation,
         };
-        let mut tasks = Tasks::new(&shared);
+        let mut tasks = Tasks::new(&self.client, &shared);
         let ends = session_ended.clone().drop_guard();
         tasks.spawn("session", async move {
             session.run().await;
             drop(ends);
         });
-        tasks.spawn("reconciler", reconciler.run());
+        // It calls the application's hooks.
+        tasks.spawn_on(&crate::runtime::of_caller(), "reconciler", reconciler.run());
         tasks.spawn(
             "fetcher",
             Fetcher::run(self.client.clone(), Arc::clone(&shared), Some(group)),
@@ -261,7 +263,7 @@ async fn wait_until_joined(shared: &Shared, timeout: Duration) -> Result<()> {
         if has_joined {
             return Ok(());
         }
-        if tokio::time::timeout_at(deadline, identities.changed())
+        if crate::runtime::timeout_at(deadline, identities.changed())
             .await
             .is_err()
         {
@@ -277,7 +279,7 @@ async fn wait_until_joined(shared: &Shared, timeout: Duration) -> Result<()> {
 
 async fn auto_commit_loop(interval: Duration, committer: Committer) {
     loop {
-        tokio::time::sleep(interval).await;
+        crate::runtime::sleep(interval).await;
         if let Err(error) = committer.commit_marked(None).await {
             tracing::warn!(%error, "automatic offset commit failed; the next commit will retry the partitions that this \
                  consumer still owns");
@@ -384,7 +386,7 @@ impl AssignedConsumerBuilder {
                 slots.begin(id, Some(from));
             }
         });
-        let mut tasks = Tasks::new(&shared);
+        let mut tasks = Tasks::new(&self.client, &shared);
         tasks.spawn(
             "fetcher",
             Fetcher::run(self.client.clone(), Arc::clone(&shared), None),
@@ -424,31 +426,62 @@ impl AssignedConsumerBuilder {
     }
 }
 
-/// The consumer's tasks. A panic in one of them ends the consumer with an error.
+/// The consumer's tasks. One that panics or is dropped ends the consumer with an error.
 struct Tasks {
+    runtime: Handle,
     shared: Arc<Shared>,
     set: JoinSet<()>,
 }
 
 impl Tasks {
-    fn new(shared: &Arc<Shared>) -> Self {
+    fn new(client: &Client, shared: &Arc<Shared>) -> Self {
         Self {
+            runtime: client.inner.runtime.clone(),
             shared: Arc::clone(shared),
             set: JoinSet::new(),
         }
     }
 
     fn spawn(&mut self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
-        let shared = Arc::clone(&self.shared);
-        self.set.spawn(async move {
-            if AssertUnwindSafe(task).catch_unwind().await.is_err() {
+        self.spawn_on(&self.runtime.clone(), name, task);
+    }
+
+    fn spawn_on(
+        &mut self,
+        runtime: &Handle,
+        name: &'static str,
+        task: impl Future<Output = ()> + Send + 'static,
+    ) {
+        let mut running = RunningTask(Some(Arc::clone(&self.shared)));
+        let watched = async move {
+            let has_panicked = AssertUnwindSafe(task).catch_unwind().await.is_err();
+            if let Some(shared) = running.finish().filter(|_| has_panicked) {
                 let message = format!(
                     "the consumer stopped because its background task `{name}` crashed, possibly in one of \
                      your callbacks; see the panic message, then create a new consumer"
                 );
                 shared.end(Error::new(ErrorKind::Closed, message));
             }
-        });
+        };
+        self.set.spawn_on(watched, runtime);
+    }
+}
+
+/// Ends the consumer if a task is dropped before it has finished.
+struct RunningTask(Option<Arc<Shared>>);
+
+impl RunningTask {
+    fn finish(&mut self) -> Option<Arc<Shared>> {
+        self.0.take()
+    }
+}
+
+impl Drop for RunningTask {
+    fn drop(&mut self) {
+        if let Some(shared) = self.finish() {
+            let text = "the consumer was dropped, or its runtime has ended; create a new consumer";
+            shared.end(Error::new(ErrorKind::Closed, text));
+        }
     }
 }
 

@@ -174,7 +174,7 @@ impl Committer {
                 if !error.is_retriable() {
                     break;
                 }
-                tokio::time::sleep(pauses.next().unwrap_or(crate::backoff::LONGEST)).await;
+                crate::runtime::sleep(pauses.next().unwrap_or(crate::backoff::LONGEST)).await;
             }
         }
     }
@@ -210,7 +210,7 @@ impl Committer {
             return Ok(turn);
         }
         let (this, deadline) = (self.clone(), Instant::now() + COMMIT_TIMEOUT);
-        let committing = tokio::spawn(async move {
+        let committing = self.client.inner.runtime.spawn(async move {
             for chunk in requests(wanted) {
                 this.commit_chunk(chunk, deadline).await?;
             }
@@ -254,9 +254,9 @@ impl Committer {
             tracing::debug!(group = %self.group, %error, "offset commit failed; retrying");
             if error.code() == Some(ErrorCode::StaleMemberEpoch) {
                 // Wait for the new member epoch, which is about to arrive on the session's stream.
-                let _ = tokio::time::timeout_at(wake, identities.changed()).await;
+                let _ = crate::runtime::timeout_at(wake, identities.changed()).await;
             } else {
-                tokio::time::sleep_until(wake).await;
+                crate::runtime::sleep_until(wake).await;
             }
         }
         refused.map_or(Ok(()), Err)

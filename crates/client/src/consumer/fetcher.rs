@@ -334,8 +334,8 @@ impl Fetcher {
     /// different cluster.
     fn follow_metadata(&mut self) {
         let snapshot = self.client.inner.metadata.snapshot();
-        if let Some(foreign_error) = &snapshot.foreign_error {
-            self.shared.end(foreign_error.clone());
+        if let Some(final_error) = &snapshot.final_error {
+            self.shared.end(final_error.clone());
         }
         let gone = |slot: &Slot| {
             let gone = snapshot.is_deleted(slot.topic_id);

@@ -291,7 +291,8 @@ impl Consumer {
             }
             let assigned = async move { assigned.wait_for(|last| *last >= incarnation).await.is_ok() };
             let waited =
-                tokio::time::timeout_at(deadline, member.session_ended.run_until_cancelled(assigned)).await;
+                crate::runtime::timeout_at(deadline, member.session_ended.run_until_cancelled(assigned))
+                    .await;
             let text = "the group's coordinator has sent no assignment yet; try again";
             waited.map_err(|_| Error::new(ErrorKind::TimedOut, text))?;
             self.shared.check()?;
@@ -340,26 +341,31 @@ impl Consumer {
             .as_ref()
             .map_or(Ok(()), |member| member.committer.check_marks());
         self.shared.end(errors::closed());
+        self.client.inner.connections.check_open()?;
         let Some(member) = &self.member else {
             return Ok(());
         };
         let (reply, done) = oneshot::channel();
         let leave = async {
-            if member.closing.send(reply).await.is_err() {
-                return Ok(());
-            }
-            let committed = done.await.unwrap_or(Ok(()));
+            let _ = member.closing.send(reply).await;
+            let committed = done.await.map_err(|_| {
+                let text = "the consumer cannot commit or leave, because it has crashed or its runtime has \
+                            ended; its last records may be read again";
+                Error::new(ErrorKind::Closed, text)
+            })?;
             member.session_ended.cancelled().await;
             marks.and(committed)
         };
-        tokio::time::timeout(deadline, leave).await.unwrap_or_else(|_| {
-            let message = format!(
-                "leaving the group timed out after {} ms; this member keeps its partitions until its \
+        crate::runtime::timeout(deadline, leave)
+            .await
+            .unwrap_or_else(|_| {
+                let message = format!(
+                    "leaving the group timed out after {} ms; this member keeps its partitions until its \
                  session expires",
-                deadline.as_millis()
-            );
-            Err(Error::new(ErrorKind::TimedOut, message))
-        })
+                    deadline.as_millis()
+                );
+                Err(Error::new(ErrorKind::TimedOut, message))
+            })
     }
 
     /// Like [`close`](Self::close), but a static member also releases its instance id. Its

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use tidelog_types::{TopicId, TopicPartition};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use super::Metadata;
 use super::looks::{LATE, STEADY};
@@ -106,11 +106,11 @@ impl Metadata {
         call: impl Future<Output = Result<T, E>>,
     ) -> Result<T, E> {
         let looking = async {
-            sleep(LATE).await;
+            crate::runtime::sleep(LATE).await;
             let mut end = std::pin::pin!(end);
             loop {
                 self.look();
-                if let Ok(error) = tokio::time::timeout(LATE, &mut end).await {
+                if let Ok(error) = crate::runtime::timeout(LATE, &mut end).await {
                     return error;
                 }
             }

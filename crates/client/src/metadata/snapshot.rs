@@ -78,8 +78,9 @@ pub(crate) struct Snapshot {
     /// response.
     pub(crate) request_number: u64,
     pub(crate) brokers: BTreeMap<BrokerId, String>,
-    /// Set while only brokers of a different cluster respond. All calls then fail with this error.
-    pub(crate) foreign_error: Option<Error>,
+    /// Set while only brokers of a different cluster respond, and once the runtime has ended. All
+    /// calls then fail with this error.
+    pub(crate) final_error: Option<Error>,
     /// Addresses of the sick brokers, each with the time at which this client learned of its mark.
     sick: BTreeMap<String, Instant>,
     topics: HashMap<TopicName, CachedTopic>,
@@ -164,7 +165,7 @@ impl Snapshot {
 
     pub(crate) fn merge(&mut self, answer: MetadataResponse) {
         self.answers += 1;
-        self.foreign_error = None;
+        self.final_error = None;
         self.cluster_id = answer.cluster_id.or(self.cluster_id);
         // Take the broker addresses only from a response that is at least as new as the snapshot.
         // Topics are merged even from an older response, because it may contain topics that the

@@ -314,10 +314,10 @@ async fn lost_cluster_is_reported_until_it_returns() {
     assert!(is_foreign(&metadata.topic(&name(), deadline).await.unwrap_err()));
     metadata.snapshot.send_modify(|snapshot| {
         let topic_response = topic_response(1, Ok(entry(1, 1, 0)));
-        let astray = snapshot.foreign_error.clone();
+        let astray = snapshot.final_error.clone();
         let snapshot = Arc::make_mut(snapshot);
         snapshot.merge(topic_response);
-        snapshot.foreign_error = astray;
+        snapshot.final_error = astray;
     });
     assert!(
         is_foreign(&metadata.topic(&name(), deadline).await.unwrap_err()),

@@ -56,7 +56,6 @@ impl Driver {
 
     /// Runs until the last handle is dropped or the producer is closed.
     pub(crate) async fn run(mut self) {
-        let _ended = self.shared.ended.clone().drop_guard();
         let shared = Arc::clone(&self.shared);
         let sent = Arc::clone(&self.context.links.sent);
         let mut metadata = self.context.client.inner.metadata.subscribe();
@@ -90,7 +89,6 @@ impl Driver {
                 () = tokio::time::sleep_until(wake.unwrap_or(self.context.started)), if wake.is_some() => {}
             }
         }
-        self.abort();
     }
 
     /// Runs one iteration of the driver, doing all work that needs no waiting. It visits all due
@@ -259,18 +257,24 @@ impl Driver {
             }
         }
     }
+}
 
-    fn abort(&mut self) {
-        let error = self.shared.abort_reason.get().cloned().unwrap_or_else(|| {
-            Error::new(
+/// Fails every record that has no outcome. The end of the runtime drops a driver too.
+impl Drop for Driver {
+    fn drop(&mut self) {
+        let error = match self.shared.abort_reason.get() {
+            Some(reason) => reason.clone(),
+            None if self.shared.abort.is_cancelled() => Error::new(
                 closed().kind(),
                 "the producer was dropped before the record was acknowledged; call close() to wait for \
                  pending records",
-            )
-        });
+            ),
+            None => crate::runtime::ended(),
+        };
         for partition in self.partitions.values_mut() {
             partition.abort(&error);
         }
         self.shared.abandon(&error);
+        self.shared.ended.cancel();
     }
 }

@@ -8,7 +8,7 @@ use futures::future::{BoxFuture, FutureExt as _, TryFutureExt as _};
 use tidelog_record::HEADER_BYTES;
 use tidelog_types::{ErrorCode, TopicName};
 use tokio::sync::{SemaphorePermit, TryAcquireError};
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::Instant;
 
 use super::conditional::ConditionalAppend;
 use super::delivery::DeliveryFuture;
@@ -24,6 +24,7 @@ use super::topics::{Topic, goes_anywhere};
 use crate::client::Client;
 use crate::error::{Error, ErrorKind, Result};
 use crate::record::{OnceMetadata, Record, RecordMetadata};
+use crate::runtime::{timeout, timeout_at};
 
 /// Time for which a record waits for an unknown topic. Capped by the delivery timeout.
 const TOPIC_TIMEOUT: Duration = Duration::from_secs(10);
@@ -102,7 +103,8 @@ impl Producer {
     pub(crate) fn start(client: Client, settings: Settings, enlistment: Option<Arc<Enlistment>>) -> Self {
         let metadata = Arc::clone(&client.inner.metadata);
         let shared = Arc::new(Shared::new(metadata, &settings));
-        tokio::spawn(Driver::new(client.clone(), settings, Arc::clone(&shared), enlistment).run());
+        let driver = Driver::new(client.clone(), settings, Arc::clone(&shared), enlistment);
+        client.inner.runtime.spawn(driver.run());
         let handle = Handle {
             shared,
             settings,
@@ -140,7 +142,8 @@ impl Producer {
         self.add(record).await
     }
 
-    async fn add(&self, record: Record) -> Result<DeliveryFuture> {
+    async fn add(&self, mut record: Record) -> Result<DeliveryFuture> {
+        self.handle.client.inner.add_trace(&mut record);
         let charge = self.charge(&record)?;
         let mut reserved = None;
         let mut has_refreshed = false;
@@ -210,6 +213,7 @@ impl Producer {
             settings,
             client,
         } = &*self.handle;
+        client.inner.add_trace(&mut record);
         let charge = self.charge(&record)?;
         let id = record.id().ok_or_else(|| {
             Error::invalid(format!(
@@ -228,7 +232,8 @@ impl Producer {
         let (outcome, is_new) = shared.lanes.push(queue.id, record, charge as usize);
         if is_new {
             let producer = (client.clone(), *settings, Arc::clone(shared));
-            tokio::spawn(OnceSender::new(producer, queue.id, queue.partition.clone(), topic.id).run());
+            let sender = OnceSender::new(producer, queue.id, queue.partition.clone(), topic.id);
+            client.inner.runtime.spawn(sender.run());
         }
         Ok(outcome)
     }
@@ -284,6 +289,7 @@ impl Producer {
                     topic.name()
                 )));
             }
+            client.inner.add_trace(record);
             charge += self.charge(record)? as usize;
             record.timestamp_ms.get_or_insert_with(now_ms);
         }
@@ -366,7 +372,8 @@ impl Producer {
     /// not know the topic yet, the call requests its metadata and fails with a retriable error. If
     /// the topic is still unknown ten seconds later, the error is no longer retriable. This call
     /// never waits, so a caller that retries must add its own backoff.
-    pub fn try_enqueue(&self, record: Record) -> Result<DeliveryFuture, SendError> {
+    pub fn try_enqueue(&self, mut record: Record) -> Result<DeliveryFuture, SendError> {
+        self.handle.client.inner.add_trace(&mut record);
         match self.try_append(&record) {
             Ok(delivery) => Ok(delivery),
             Err(error) => Err(SendError::new(record, error)),

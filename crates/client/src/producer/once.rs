@@ -39,6 +39,19 @@ pub(super) struct OnceSender {
     failures: Option<(u32, Error)>,
     /// The number of records in the running request, and its start.
     in_flight: Option<(usize, Instant)>,
+    /// True once the lane is removed. A later lane of the partition has another task.
+    has_ended: bool,
+}
+
+/// Fails the lane's records if the runtime ends.
+impl Drop for OnceSender {
+    fn drop(&mut self) {
+        while !self.has_ended {
+            self.doubt();
+            self.fail(usize::MAX, &crate::runtime::ended());
+            self.has_ended = self.shared.lanes.ends(self.queue);
+        }
+    }
 }
 
 impl OnceSender {
@@ -58,6 +71,7 @@ impl OnceSender {
             max_records: MAX_IDS_PER_BATCH,
             failures: None,
             in_flight: None,
+            has_ended: false,
         }
     }
 
@@ -71,6 +85,7 @@ impl OnceSender {
                 self.fail(usize::MAX, &error);
             }
         }
+        self.has_ended = true;
     }
 
     /// Makes one attempt with the oldest records, or fails those that have no time left.

@@ -67,7 +67,7 @@ impl Topics {
     /// no such topic.
     pub(crate) fn open(&self, name: &TopicName) -> Option<Arc<Topic>> {
         let snapshot = self.metadata.snapshot();
-        if snapshot.foreign_error.is_some() {
+        if snapshot.final_error.is_some() {
             return None;
         }
         let id = snapshot.id(name)?;
@@ -114,8 +114,8 @@ impl Topics {
             if let Some(count) = partition_count(&snapshot, &topic.name, topic.id) {
                 self.grow(topic, count);
             }
-            let why = match &snapshot.foreign_error {
-                Some(foreign_error) => Some(foreign_error.clone()),
+            let why = match &snapshot.final_error {
+                Some(final_error) => Some(final_error.clone()),
                 None if snapshot.is_deleted(topic.id) => {
                     Some(topic_deleted(&topic.name, topic.id, &snapshot))
                 }

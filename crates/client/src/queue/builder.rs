@@ -84,6 +84,7 @@ impl WorkerBuilder {
             return Err(Error::invalid(text));
         }
         let shared = Arc::new(Shared::new(self.queue, settings));
+        let runtime = self.client.inner.runtime.clone();
         let mut driver = Driver::new(self.client, Arc::clone(&shared), settings, self.name);
         let mut tries = LagRetry::for_queues(settings.timeout);
         let stream = loop {
@@ -92,7 +93,7 @@ impl WorkerBuilder {
                 Err(error) => tries.backoff(error).await?,
             }
         };
-        tokio::spawn(driver.run(stream));
+        runtime.spawn(driver.run(stream));
         Ok(Worker::new(shared))
     }
 }

@@ -92,7 +92,7 @@ impl Driver {
             }
         };
         let opening = self.client.inner.metadata.unless_sick(channel, opening);
-        let opened = tokio::time::timeout(timeout, opening).await;
+        let opened = crate::runtime::timeout(timeout, opening).await;
         let (session, events) = opened.unwrap_or_else(|_| Err(unanswered("the worker's start", timeout)))?;
         (self.session, self.attempts) = (Some(session), 0);
         Ok(Stream {
@@ -132,7 +132,7 @@ impl Driver {
                     if began.elapsed() >= STEADY_AFTER {
                         pauses = crate::backoff::delays();
                     } else {
-                        tokio::time::sleep(pauses.next().unwrap_or(crate::backoff::LONGEST)).await;
+                        crate::runtime::sleep(pauses.next().unwrap_or(crate::backoff::LONGEST)).await;
                     }
                 }
             }
@@ -167,7 +167,7 @@ impl Driver {
                     message: format!("the worker is reconnecting: {}", error.message()),
                 }));
             }
-            tokio::time::sleep(pauses.next().unwrap_or(crate::backoff::LONGEST)).await;
+            crate::runtime::sleep(pauses.next().unwrap_or(crate::backoff::LONGEST)).await;
         }
     }
 

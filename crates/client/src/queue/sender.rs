@@ -1,12 +1,10 @@
 //! Sends messages to a queue by its name.
 
-use bytes::Bytes;
-
 use crate::admin::route::QueueRoute;
 use crate::client::Client;
 use crate::error::Result;
 use crate::producer::Producer;
-use crate::record::{Record, RecordMetadata};
+use crate::record::{IntoBytes, Record, RecordMetadata};
 
 /// Sends messages to one queue. Cheap to clone; concurrent sends share requests.
 ///
@@ -39,7 +37,7 @@ impl QueueSender {
     }
 
     /// Returns a record for this queue. Its methods set key, headers, delay, priority and id.
-    pub fn message(&self, value: impl Into<Bytes>) -> Record {
+    pub fn message(&self, value: impl IntoBytes) -> Record {
         Record::to(self.route.topic()).value(value)
     }
 

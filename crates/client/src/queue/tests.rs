@@ -162,7 +162,7 @@ fn ledger(prefetch: usize, messages: u64, now: Instant) -> Ledger {
             timestamp_ms: 0,
             key: None,
             value: None,
-            headers: Vec::new(),
+            headers: tidelog_record::Headers::default(),
         },
     };
     ledger.arrived((0..messages).map(message).collect(), now);

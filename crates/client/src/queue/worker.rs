@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::{Stream, StreamExt as _};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -70,7 +71,7 @@ impl Worker {
     /// The call waits through outages; [`hindrance`](Self::hindrance) shows them. It fails only if
     /// the worker cannot continue: it is closed, the queue is deleted, or a right is missing.
     ///
-    /// A record's last delivery goes only to a worker that holds nothing else, so this call may
+    /// A record that may have crashed its workers gets its last delivery alone, so this call may
     /// wait until the worker's other messages are acknowledged.
     pub async fn recv(&self) -> Result<Message> {
         let shared = &self.handle.0;
@@ -104,6 +105,18 @@ impl Worker {
         }
     }
 
+    /// Returns the messages as a stream, which holds a clone of the worker. It ends after its first
+    /// error, since [`recv`](Self::recv) fails only for good.
+    pub fn stream(&self) -> impl Stream<Item = Result<Message>> + Send + Unpin + use<> {
+        let messages = futures::stream::unfold(Some(self.clone()), async |worker| {
+            let worker = worker?;
+            let next = worker.recv().await;
+            let worker = next.is_ok().then_some(worker);
+            Some((next, worker))
+        });
+        Box::pin(messages.fuse())
+    }
+
     /// Returns the reason why no messages arrive although the queue may have some. It is also
     /// logged as a warning.
     pub fn hindrance(&self) -> Option<Hindrance> {
@@ -123,7 +136,7 @@ impl Worker {
         let shared = &self.handle.0;
         shared.stop();
         let mut end = shared.end.subscribe();
-        let ended = tokio::time::timeout(timeout, end.wait_for(Option::is_some)).await;
+        let ended = crate::runtime::timeout(timeout, end.wait_for(Option::is_some)).await;
         ended.ok().and_then(|end| end.ok()?.clone()).unwrap_or_else(|| {
             let text = format!(
                 "closing the worker for queue \"{}\" timed out after {timeout:?}, so its messages may be \

@@ -68,9 +68,10 @@ impl FakeCluster {
         }
     }
 
-    /// Returns a client that bootstraps from broker 1.
+    /// Returns a client that bootstraps from broker 1, and shares the test's thread and clock.
     pub(crate) async fn client(&self) -> Client {
-        Client::builder([self.address(1)]).connect().await.unwrap()
+        let builder = Client::builder([self.address(1)]).runtime(tokio::runtime::Handle::current());
+        builder.connect().await.unwrap()
     }
 
     /// Returns the requests received so far.

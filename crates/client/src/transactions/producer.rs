@@ -160,7 +160,8 @@ impl TransactionalProducer {
     /// Leaves the unconfirmed end to a task, so that readers need not wait for the timeout.
     fn give_up(&mut self) {
         self.discard();
-        if let (Some(outcome), Ok(runtime)) = (self.unconfirmed, tokio::runtime::Handle::try_current()) {
+        if let Some(outcome) = self.unconfirmed {
+            let runtime = &self.session.client.inner.runtime;
             let mut session = self.session.clone();
             self.ending = Some(
                 runtime

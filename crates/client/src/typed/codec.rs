@@ -178,12 +178,11 @@ impl<T> Codec<T> {
         Ok(bytes.into())
     }
 
-    /// Decodes a record by the schema that it names, which is fetched once. Fails with `Corrupt` if
+    /// Decodes a record by the schema that it names, which is fetched once. Fails with `Decode` if
     /// the record is null, names no schema, or does not suit the type.
     pub async fn decode(&self, record: &(impl EncodedRecord + Sync)) -> Result<T> {
         let (part, format) = (self.part.name(), self.format.format);
-        let corrupt =
-            |problem: &str| Error::new(ErrorKind::Corrupt, format!("the record's {part} {problem}"));
+        let corrupt = |problem: &str| Error::new(ErrorKind::Decode, format!("the record's {part} {problem}"));
         let bytes = record.part(self.part).ok_or_else(|| corrupt("is null"))?;
         let (payloads, payload) = match record.frame(self.part) {
             Some(frame) if format == SchemaFormat::Protobuf => {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use tidelog_proto::v1;
 use tidelog_proto::v1::queues_client::QueuesClient;
+use tidelog_record::HeaderView;
 use tidelog_types::TopicName;
 
 use super::{RefusalWithHint, accepted, malformed, request, status_error};
@@ -12,7 +13,6 @@ use crate::error::{Error, Result};
 use crate::queue_types::{
     Acknowledgement, Hindrance, Outcome, QueueMessage, QueueRecord, ReceiveOptions, ReceivedMessages,
 };
-use crate::record::Header;
 
 /// Brokers keep this much of a reason, so more is not sent.
 const MAX_REASON_BYTES: usize = 256;
@@ -115,10 +115,10 @@ pub(super) fn messages(all: Vec<v1::QueueMessage>) -> Result<Vec<QueueMessage>> 
 }
 
 pub(super) fn record(topic: TopicName, partition: u32, proto: v1::Record) -> QueueRecord {
-    let header = |header: v1::Header| Header {
-        key: header.key,
-        value: header.value,
-    };
+    let headers = proto.headers.iter().map(|header| HeaderView {
+        key: header.key.as_bytes(),
+        value: header.value.as_deref(),
+    });
     QueueRecord {
         topic,
         partition,
@@ -126,6 +126,6 @@ pub(super) fn record(topic: TopicName, partition: u32, proto: v1::Record) -> Que
         timestamp_ms: proto.timestamp_ms.unwrap_or_default(),
         key: proto.key,
         value: proto.value,
-        headers: proto.headers.into_iter().map(header).collect(),
+        headers: headers.collect(),
     }
 }

@@ -5,9 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use bytes::Bytes;
 use proptest::prelude::*;
-use tidelog_client::{ExcerptBatch, Headers, TopicId};
+use tidelog_client::{ExcerptBatch, Record, TopicId};
 
 use regex::bytes::Regex;
 
@@ -62,16 +61,11 @@ impl Logs {
             .last()
             .map_or(0, |last| last.offsets.end)
             + gap;
-        let record = |(offset, (timestamp_ms, value)): (u64, &(i64, &'static str))| ConsumedRecord {
-            topic: "t".parse().unwrap(),
-            topic_id: topic_id(1),
-            partition: partition as u32,
-            offset,
-            leader_epoch: 0,
-            timestamp_ms: *timestamp_ms,
-            key: None,
-            value: Some(Bytes::from(*value)),
-            headers: Headers::default(),
+        let record = |(offset, (timestamp_ms, value)): (u64, &(i64, &'static str))| {
+            let record = Record::to("t").partition(partition as u32).value(*value);
+            let mut record = ConsumedRecord::new(record.timestamp_ms(*timestamp_ms), offset).unwrap();
+            record.topic_id = topic_id(1);
+            record
         };
         let offsets = start..start + records.len() as u64;
         let records = offsets.clone().zip(records).map(record).collect();

@@ -129,9 +129,9 @@ fn columns(status: &RecordStatus, json: &JsonParts, wide: bool) -> Columns {
         add_amqp(&mut columns, message, wide);
     }
     let headers = record.iter().flat_map(|record| &record.headers);
-    for header in headers.filter(|one| !amqp.is_some_and(|all| all.has(&one.key, one.value.as_deref()))) {
-        let value = content(header.value.as_deref(), wide);
-        columns.row(["header".to_owned(), format!("{}={value}", header.key)]);
+    for header in headers.filter(|one| !amqp.is_some_and(|all| all.has(&one.key_text(), one.value))) {
+        let value = content(header.value, wide);
+        columns.row(["header".to_owned(), format!("{}={value}", header.key_text())]);
     }
     columns
 }

@@ -134,7 +134,7 @@ async fn unanswered_call_error_names_address_and_cause() {
     // This listener accepts connections and never responds.
     let mute = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = mute.local_addr().unwrap().to_string();
-    let client = Client::builder([address.as_str(), NOWHERE]);
+    let client = Client::builder([address.as_str(), NOWHERE]).runtime(tokio::runtime::Handle::current());
     let error = client
         .connect_timeout(Duration::from_secs(3))
         .connect()

@@ -43,7 +43,7 @@ pub(in crate::api) async fn for_queue<T>(
 pub(super) fn bytes_of(record: &QueueRecord) -> usize {
     let length = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
     let headers = record.headers.iter();
-    let headers = headers.map(|one| size_of::<Header>() + one.key.len() + length(one.value.as_deref()));
+    let headers = headers.map(|one| size_of::<Header>() + one.key.len() + length(one.value));
     size_of::<QueueRecord>()
         + length(record.key.as_deref())
         + length(record.value.as_deref())

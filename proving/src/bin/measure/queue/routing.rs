@@ -127,15 +127,11 @@ async fn check(client: &Client, options: &Options, queue: u64) -> Result<()> {
             break;
         }
         for message in messages {
-            let header = message
+            let number = message
                 .record
-                .headers
-                .into_iter()
-                .find(|header| header.key == "number");
-            let number = header
-                .and_then(|header| header.value)
+                .header("number")
                 .context("a record has no number")?;
-            numbers.push(str::from_utf8(&number)?.parse::<u64>()?);
+            numbers.push(str::from_utf8(number)?.parse::<u64>()?);
         }
     }
     numbers.sort_unstable();
