@@ -88,6 +88,7 @@ mod tests {
                 end_offset: Some(4),
                 advice: Some("wait".to_owned()),
                 outcome_unknown: true,
+                retriable: Some(true),
             }
             .encode_to_vec(),
         ]

@@ -21,6 +21,7 @@ impl From<Refusal> for v1::Error {
             end_offset: error.end_offset.map(|end| end.0),
             advice: Some(error.advice.into()),
             outcome_unknown: error.is_outcome_unknown,
+            retriable: Some(error.code.is_retriable()),
         }
     }
 }
@@ -59,6 +60,24 @@ mod tests {
 
     fn refusal(text: &str) -> Refusal {
         Refusal::new(ErrorCode::UnknownMemberId, text)
+    }
+
+    #[test]
+    fn enum_of_the_api_has_exactly_the_error_codes() {
+        let theirs = (-1..2000).filter(|number| *number != 0).filter_map(|number| {
+            let name = v1::ErrorCode::try_from(number).ok()?.as_str_name();
+            Some((number, name.to_owned()))
+        });
+        let ours = ErrorCode::ALL.iter();
+        let ours = ours.map(|code| (code.number(), format!("ERROR_CODE_{code}")));
+        assert_eq!(Vec::from_iter(theirs), Vec::from_iter(ours));
+    }
+
+    #[test]
+    fn error_says_whether_it_is_retriable() {
+        let sent = |code| v1::Error::from(Refusal::new(code, "no")).retriable;
+        assert_eq!(sent(ErrorCode::NotCoordinator), Some(true));
+        assert_eq!(sent(ErrorCode::UnknownMemberId), Some(false));
     }
 
     #[test]
