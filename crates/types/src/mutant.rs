@@ -409,6 +409,12 @@ pub enum Mutant {
     LeaveBeginningUnseen,
     /// G15: a running consumer keeps its position when its topic is deleted and created again.
     KeepStalePosition,
+    /// A member commits past a record that is not finished.
+    CommitPastGap,
+    /// A member starts a record while an earlier one of its key is not finished.
+    StartBusyKey,
+    /// A member starts a record although its lease has ended.
+    StartWithoutLease,
 }
 
 /// True if this mutant is enabled for the current thread.

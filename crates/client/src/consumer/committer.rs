@@ -8,7 +8,6 @@ use tidelog_types::limits::MAX_COMMIT_METADATA_BYTES;
 use tidelog_types::{ErrorCode, LeaderEpoch, Offset, TopicId, TopicPartition};
 use tokio::time::Instant;
 
-use super::marks::Committable;
 use super::offset::OffsetAndMetadata;
 use super::shared::{Identity, Shared};
 use super::slots::{SlotId, Slots};
@@ -19,6 +18,7 @@ use crate::metadata::topic_deleted;
 use crate::wire::RefusalWithHint;
 use crate::wire::groups::{self as wire, Committer as Stamp, MAX_OFFSETS_PER_REQUEST, OffsetToCommit};
 use crate::wire::session::AssignedPartition;
+use tidelog_member::marks::Committable;
 
 /// Time for which a commit is retried.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(30);

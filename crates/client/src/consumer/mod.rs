@@ -3,7 +3,7 @@
 //! | module | purpose |
 //! | --- | --- |
 //! | `builder`, `options` | building a consumer |
-//! | `slot`, `slots`, `buffer`, `marks` | partition state, round-robin delivery, fetched and processed records (no I/O) |
+//! | `slot`, `slots`, `buffer` | partition state, round-robin delivery, fetched records (no I/O) |
 //! | `throttled_error` | rate limit for repeated errors (no I/O) |
 //! | `plan` | choice of the partitions to fetch next (no I/O) |
 //! | `shared` | holds the state above under a lock, and wakes waiting tasks |
@@ -23,7 +23,6 @@ mod fetcher;
 mod kept;
 mod listener;
 mod lookups;
-mod marks;
 mod membership;
 mod offset;
 mod options;

@@ -9,13 +9,13 @@ use tidelog_types::{LeaderEpoch, Offset, TopicId, TopicPartition};
 use tokio::time::Instant;
 
 use super::buffer::Buffer;
-use super::marks::Marks;
 use super::options::StartAt;
 use super::throttled_error::ThrottledError;
 use crate::error::{Error, ErrorKind};
 use crate::offsets::OffsetAt;
 use crate::record::ConsumedRecord;
 use crate::wire::session::AssignedPartition;
+use tidelog_member::marks::Marks;
 
 /// A partition counts as idle after this many consecutive fetch responses that had records only for
 /// other partitions.

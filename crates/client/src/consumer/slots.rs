@@ -10,12 +10,12 @@ use tidelog_types::{LeaderEpoch, Offset, TopicId, TopicPartition};
 use tokio::time::Instant;
 
 use super::Ends;
-use super::marks::Committable;
 use super::options::{FetchOptions, StartAt};
 use super::slot::{Lookup, ReadState, Slot, Start};
 use crate::error::{Error, Result};
 use crate::record::ConsumedRecord;
 use crate::wire::session::AssignedPartition;
+use tidelog_member::marks::Committable;
 
 /// Size at which no further record is handed out in the same call. Prefetching counts compressed
 /// bytes, so it does not bound this.

@@ -8,7 +8,7 @@ use tidelog_types::{Offset, SkipReason, TopicName};
 
 use super::library::{Commits, LIBRARIES, Protocol};
 use super::member::Member;
-use super::reading::{Cursor, Program, to_commit};
+use super::reading::{Program, to_commit};
 use super::site::{ledger, place};
 use super::story::{DAY, Group, Outcome, Story};
 

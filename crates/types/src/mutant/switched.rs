@@ -28,7 +28,7 @@ pub fn switch_everywhere(mutant: Mutant) {
 
 impl Mutant {
     /// All defined mutants.
-    pub const ALL: [Self; 191] = [
+    pub const ALL: [Self; 194] = [
         Self::AcknowledgeBeforeSync,
         Self::CountUnsyncedLeader,
         Self::ResumeOldEpoch,
@@ -220,6 +220,9 @@ impl Mutant {
         Self::ForgetAssigner,
         Self::LeaveBeginningUnseen,
         Self::KeepStalePosition,
+        Self::CommitPastGap,
+        Self::StartBusyKey,
+        Self::StartWithoutLease,
     ];
 
     /// Returns the mutant's command-line name. Every name has the prefix `mutant:`, so
@@ -417,6 +420,9 @@ impl Mutant {
             Self::ForgetAssigner => "mutant:forget-assigner",
             Self::LeaveBeginningUnseen => "mutant:leave-beginning-unseen",
             Self::KeepStalePosition => "mutant:keep-stale-position",
+            Self::CommitPastGap => "mutant:commit-past-gap",
+            Self::StartBusyKey => "mutant:start-busy-key",
+            Self::StartWithoutLease => "mutant:start-without-lease",
         }
     }
 

@@ -13,16 +13,17 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
+use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{LeaderEpoch, Offset};
 
 /// Maximum number of separate marked ranges per partition. At this limit the partition delivers no
 /// more records until the application marks its oldest unmarked record.
-pub(super) const MAX_RANGES: usize = 100_000;
+pub const MAX_RANGES: usize = 100_000;
 
 /// Tracks which records of one partition are marked as processed. The state is discarded when the
 /// consumer gives up the partition, and on a seek unless [`Self::go_back`] keeps it.
-#[derive(Debug)]
-pub(super) struct Marks {
+#[derive(Debug, Clone)]
+pub struct Marks {
     /// All records below this offset were processed.
     frontier: Offset,
     /// The offset after the last record that was delivered to the application.
@@ -40,20 +41,22 @@ pub(super) struct Marks {
     is_start_uncommitted: bool,
     /// Set by a seek backwards that waits for tasks: from its offset to the furthest `handed`.
     replay: Option<Range<Offset>>,
+    /// The end of the last range that an earlier owner has finished.
+    inherited_end: Offset,
 }
 
 /// An offset that may be committed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Committable {
+pub struct Committable {
     /// The offset to resume from.
-    pub(super) offset: Offset,
+    pub offset: Offset,
     /// Epoch of the last processed record.
-    pub(super) leader_epoch: Option<LeaderEpoch>,
+    pub leader_epoch: Option<LeaderEpoch>,
 }
 
 impl Marks {
     /// Creates the marks of a partition that is read from `start`.
-    pub(super) fn from(start: Offset) -> Self {
+    pub fn from(start: Offset) -> Self {
         Self {
             frontier: start,
             handed: start,
@@ -63,38 +66,69 @@ impl Marks {
             committed: start,
             is_start_uncommitted: false,
             replay: None,
+            inherited_end: start,
         }
+    }
+
+    /// Counts as finished the ranges that an earlier owner has committed beyond the start.
+    pub fn inherit(&mut self, ranges: impl IntoIterator<Item = Range<Offset>>) {
+        for range in ranges {
+            self.inherited_end = self.inherited_end.max(range.end);
+            self.insert(range.start, range.end);
+        }
+    }
+
+    /// True if an earlier owner has finished this record, which is not delivered yet.
+    pub fn is_inherited(&self, offset: Offset) -> bool {
+        let is_ahead = || {
+            let before = self.ahead.range(..=offset).next_back();
+            before.is_some_and(|(_, end)| offset < *end)
+        };
+        offset < self.inherited_end && (offset < self.frontier || is_ahead())
+    }
+
+    /// Returns the offset of the first record that is not finished.
+    pub const fn frontier(&self) -> Offset {
+        self.frontier
+    }
+
+    /// Returns the finished ranges beyond the frontier, in order.
+    pub fn ahead(&self) -> impl Iterator<Item = Range<Offset>> {
+        self.ahead.iter().map(|(start, end)| *start..*end)
+    }
+
+    /// Returns the number of delivered records that are not marked.
+    pub fn unmarked_count(&self) -> u64 {
+        let below_handed = |range: Range<Offset>| range.end.min(self.handed).0.saturating_sub(range.start.0);
+        self.handed.0.saturating_sub(self.frontier.0) - self.ahead().map(below_handed).sum::<u64>()
     }
 
     /// Makes the consumer's next commit include the start offset, even if no record is marked.
     /// Otherwise the partition's next owner would start at a later log end, and skip the records
     /// produced in between.
-    pub(super) fn require_start_commit(&mut self) {
+    pub fn require_start_commit(&mut self) {
         self.is_start_uncommitted = true;
     }
 
     /// Returns the offset to commit if the start offset has not been committed yet, and `None`
     /// otherwise.
-    pub(super) fn uncommitted_start(&self) -> Option<Committable> {
-        self.is_start_uncommitted.then(|| Committable {
-            offset: self.frontier,
-            leader_epoch: self.epoch_below(self.frontier),
-        })
+    pub fn uncommitted_start(&self) -> Option<Committable> {
+        self.is_start_uncommitted.then(|| self.at_frontier())
     }
 
     /// Counts the start offset as committed, because a transaction carries a later one.
-    pub(super) const fn leave_start_to_transaction(&mut self) {
+    pub const fn leave_start_to_transaction(&mut self) {
         self.is_start_uncommitted = false;
     }
 
     /// Returns true if the application has ever marked a record.
-    pub(super) const fn any(&self) -> bool {
+    pub const fn any(&self) -> bool {
         self.any
     }
 
     /// Records that the record at `offset` was delivered to the application. Offsets must increase
     /// from call to call.
-    pub(super) fn handed_out(&mut self, offset: Offset, epoch: LeaderEpoch) {
+    pub fn handed_out(&mut self, offset: Offset, epoch: LeaderEpoch) {
         debug_assert!(offset >= self.handed, "offsets must be delivered in order");
         if offset > self.handed {
             self.insert(self.handed, offset);
@@ -106,7 +140,7 @@ impl Marks {
     }
 
     /// Records that there is no record between the last delivered record and `offset`.
-    pub(super) fn skip_to(&mut self, offset: Offset) {
+    pub fn skip_to(&mut self, offset: Offset) {
         if offset > self.handed {
             self.insert(self.handed, offset);
             self.handed = offset;
@@ -114,7 +148,7 @@ impl Marks {
     }
 
     /// Marks a record as processed. Has no effect if the record was delivered before the last seek.
-    pub(super) fn mark(&mut self, offset: Offset) {
+    pub fn mark(&mut self, offset: Offset) {
         if offset < self.handed && offset >= self.frontier {
             self.any = true;
             self.insert(offset, offset.next());
@@ -124,7 +158,7 @@ impl Marks {
     /// Keeps the marks for a seek among the delivered, uncommitted records, and otherwise returns
     /// false. The application gives up the unmarked records below `offset`. With `waits_for_tasks`,
     /// a seek backwards gives up none, and a later seek within its replay none before that replay.
-    pub(super) fn go_back(&mut self, offset: Offset, waits_for_tasks: bool) -> bool {
+    pub fn go_back(&mut self, offset: Offset, waits_for_tasks: bool) -> bool {
         let replay = self.replay.take().filter(|replay| replay.end >= self.handed);
         let furthest = replay.as_ref().map_or(self.handed, |replay| replay.end);
         if offset <= self.committed || offset > furthest {
@@ -149,7 +183,7 @@ impl Marks {
     }
 
     /// Marks everything below an offset, because the application committed that offset itself.
-    pub(super) fn mark_below(&mut self, offset: Offset) {
+    pub fn mark_below(&mut self, offset: Offset) {
         let offset = offset.min(self.handed);
         if offset > self.frontier {
             self.insert(self.frontier, offset);
@@ -157,49 +191,59 @@ impl Marks {
     }
 
     /// Returns the offset to commit, if it is beyond the last committed offset.
-    pub(super) fn committable(&self) -> Option<Committable> {
+    pub fn committable(&self) -> Option<Committable> {
         let has_advanced = self.any && self.committed < self.frontier;
-        has_advanced.then(|| Committable {
-            offset: self.frontier,
-            leader_epoch: self.epoch_below(self.frontier),
-        })
+        has_advanced.then(|| self.at_frontier())
+    }
+
+    /// Returns the offset that may be committed, even if it has been.
+    pub fn at_frontier(&self) -> Committable {
+        let last = self
+            .ahead
+            .last_key_value()
+            .filter(|_| mutant::is_on(Mutant::CommitPastGap));
+        let offset = last.map_or(self.frontier, |(_, end)| *end);
+        Committable {
+            offset,
+            leader_epoch: self.epoch_below(offset),
+        }
     }
 
     /// Returns the leader epoch of the last record below `offset`, if it is still known.
-    pub(super) fn epoch_below(&self, offset: Offset) -> Option<LeaderEpoch> {
+    pub fn epoch_below(&self, offset: Offset) -> Option<LeaderEpoch> {
         let entry = self.epochs.iter().rev().find(|(from, _)| *from < offset);
         entry.map(|(_, epoch)| *epoch)
     }
 
     /// Returns the offset that the coordinator last acknowledged, or else the start offset.
-    pub(super) const fn last_committed(&self) -> Offset {
+    pub const fn last_committed(&self) -> Offset {
         self.committed
     }
 
     /// Notes the offset that the coordinator acknowledged.
-    pub(super) fn committed(&mut self, offset: Offset) {
+    pub fn committed(&mut self, offset: Offset) {
         self.committed = self.committed.max(offset);
         self.is_start_uncommitted = false;
     }
 
     /// Returns true if no record at or beyond `offset` was delivered to the application.
-    pub(super) fn begins_at_most(&self, offset: Offset) -> bool {
+    pub fn begins_at_most(&self, offset: Offset) -> bool {
         self.handed <= offset
     }
 
     /// Returns true if a delivered record is not committed.
-    pub(super) fn has_uncommitted(&self) -> bool {
+    pub fn has_uncommitted(&self) -> bool {
         self.committed < self.handed
     }
 
     /// Returns true if every delivered record has been marked as processed.
-    pub(super) fn is_settled(&self) -> bool {
-        self.frontier == self.handed
+    pub fn is_settled(&self) -> bool {
+        self.frontier >= self.handed
     }
 
     /// Returns true if there are too many separate marked ranges. No more records may be delivered
     /// until `frontier` advances.
-    pub(super) fn is_full(&self) -> bool {
+    pub fn is_full(&self) -> bool {
         self.any && self.ahead.len() >= MAX_RANGES
     }
 
@@ -244,111 +288,4 @@ impl Marks {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::collections::BTreeSet;
-
-    use proptest::prelude::*;
-
-    use super::*;
-
-    const EPOCH: LeaderEpoch = LeaderEpoch(3);
-
-    fn handed(offsets: impl IntoIterator<Item = u64>) -> Marks {
-        let mut marks = Marks::from(Offset(10));
-        for offset in offsets {
-            marks.handed_out(Offset(offset), EPOCH);
-        }
-        marks
-    }
-
-    fn committable(marks: &Marks) -> Option<u64> {
-        marks.committable().map(|committable| committable.offset.0)
-    }
-
-    #[test]
-    fn start_offset_is_committed_once() {
-        let mut marks = handed(10..16);
-        assert_eq!(marks.uncommitted_start(), None);
-        marks.require_start_commit();
-        assert_eq!(marks.uncommitted_start().unwrap().offset, Offset(10));
-        marks.committed(Offset(10));
-        assert_eq!(marks.uncommitted_start(), None);
-    }
-
-    #[test]
-    fn only_contiguous_marks_are_committable() {
-        let mut marks = handed(10..16);
-        assert_eq!(committable(&marks), None);
-        marks.mark(Offset(11));
-        marks.mark(Offset(13));
-        assert_eq!(committable(&marks), None);
-        marks.mark(Offset(10));
-        assert_eq!(committable(&marks), Some(12));
-        marks.mark(Offset(12));
-        assert_eq!(committable(&marks), Some(14));
-        marks.committed(Offset(14));
-        assert_eq!(committable(&marks), None);
-        assert!(!marks.is_settled());
-    }
-
-    #[test]
-    fn offset_gaps_do_not_block_commits() {
-        let mut marks = handed([12, 15]);
-        marks.mark(Offset(12));
-        assert_eq!(committable(&marks), Some(15));
-        marks.mark(Offset(15));
-        marks.skip_to(Offset(20));
-        assert_eq!(committable(&marks), Some(20));
-        assert!(marks.is_settled());
-    }
-
-    #[test]
-    fn marks_of_undelivered_records_are_ignored() {
-        let mut marks = handed(10..12);
-        marks.mark(Offset(12));
-        marks.mark(Offset(9));
-        assert_eq!(marks.committable(), None);
-        marks.mark_below(Offset(99));
-        marks.mark(Offset(11));
-        assert!(marks.is_settled());
-    }
-
-    #[test]
-    fn commit_carries_epoch_of_last_processed_record() {
-        let mut marks = handed(10..12);
-        marks.handed_out(Offset(12), LeaderEpoch(7));
-        marks.mark(Offset(10));
-        marks.mark(Offset(11));
-        let epoch = |marks: &Marks| marks.committable().unwrap().leader_epoch;
-        assert_eq!(epoch(&marks), Some(EPOCH));
-        marks.mark(Offset(12));
-        assert_eq!(epoch(&marks), Some(LeaderEpoch(7)));
-    }
-
-    proptest! {
-        #[test]
-        fn any_mark_order_commits_contiguous_run(
-            gaps in prop::collection::vec(1_u64..3, 1..40),
-            order in prop::collection::vec(0_usize..40, 0..80),
-        ) {
-            let mut offset = 9;
-            let records: Vec<u64> = gaps.iter().map(|gap| { offset += gap; offset }).collect();
-            let mut marks = handed(records.iter().copied());
-            let mut done = BTreeSet::new();
-            for index in order {
-                let marked = records[index % records.len()];
-                marks.mark(Offset(marked));
-                done.insert(marked);
-                let next = records.iter().find(|record| !done.contains(record));
-                let expected = next.map_or(offset + 1, |next| *next);
-                // A gap before the next record may or may not count as processed yet.
-                let committed = committable(&marks);
-                if let Some(committed) = committed {
-                    prop_assert!(committed <= expected);
-                    prop_assert!(records.iter().all(|r| *r >= committed || done.contains(r)));
-                    prop_assert!(records.iter().all(|r| *r < committed || *r >= expected));
-                }
-            }
-        }
-    }
-}
+mod tests;
