@@ -3,7 +3,8 @@
 use std::path::PathBuf;
 
 use anyhow::Result;
-use tidelog_client::{Client, ClientBuilder};
+use tidelog_client::Client;
+use tidelog_client::client::ClientBuilder;
 
 use crate::cluster::{Cluster, READY};
 use crate::program::Program;

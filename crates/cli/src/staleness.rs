@@ -1,6 +1,6 @@
 //! Detects responses from a broker whose metadata may be out of date.
 
-use tidelog_client::BrokerStanding;
+use tidelog_client::admin::BrokerStanding;
 pub(crate) use tidelog_toolkit::verdict::stale;
 
 use crate::exit::{Exit, Failure};

@@ -19,7 +19,7 @@ use crate::connection::{Channel, Connections};
 use crate::connector::{Authorization, Credentials};
 use crate::error::{Error, ErrorKind, Result};
 use crate::metadata::{HomeCluster, LeaderHint, Metadata, TopicEntry};
-use crate::propagator::Propagator;
+pub use crate::propagator::Propagator;
 use crate::record::Record;
 use crate::renewal;
 use crate::runtime::{self, OnDrop};

@@ -30,8 +30,8 @@
 //! - [`Consumer`]: reads records, as a member of a group ([`Client::group`]) or from manually
 //!   assigned partitions ([`Client::consumer`])
 //! - [`Producer`]: sends records and returns acknowledgements
-//! - [`QueueSender`]: sends messages to a queue ([`Client::sender`])
-//! - [`TransactionalProducer`]: sends records and commits offsets, all or nothing
+//! - [`queue::QueueSender`]: sends messages to a queue ([`Client::sender`])
+//! - [`transaction::TransactionalProducer`]: sends records and commits offsets, all or nothing
 //!   ([`Client::transactions`])
 //! - [`Worker`]: works off a queue, record by record ([`Client::queue`])
 //!
@@ -45,7 +45,7 @@
 //! tokio = { version = "1", features = ["rt-multi-thread", "macros"] }
 //! ```
 //!
-//! It needs Rust 1.100, works with [any runtime](ClientBuilder::runtime), and needs no
+//! It needs Rust 1.100, works with [any runtime](client::ClientBuilder::runtime), and needs no
 //! `protoc`. The Cargo features `avro`, `protobuf` and `json` add the module `typed`, which encodes
 //! and decodes values by the registry's schemas.
 //!
@@ -81,14 +81,14 @@
 #![warn(missing_docs)]
 
 mod acks;
-mod admin;
+pub mod admin;
 mod admin_types;
 mod backoff;
 pub mod blocking;
-mod client;
+pub mod client;
 mod connection;
 mod connector;
-mod consumer;
+pub mod consumer;
 mod coordinators;
 mod duration;
 mod encoded;
@@ -97,9 +97,9 @@ mod leaders;
 mod metadata;
 mod offsets;
 mod pace;
-mod producer;
+pub mod producer;
 mod propagator;
-mod queue;
+pub mod queue;
 mod queue_types;
 mod reachability;
 mod record;
@@ -109,78 +109,22 @@ mod runtime;
 #[cfg(test)]
 mod testing;
 mod tokens;
-mod transactions;
+pub mod transaction;
 #[cfg(any(feature = "avro", feature = "protobuf", feature = "json"))]
 pub mod typed;
 mod wire;
 
-pub use tidelog_record::{Compression, HeaderIter, HeaderView, Headers, SchemaFrame, SchemaKey};
-pub use tidelog_types::{
-    BrokerId, ChannelListing, ClusterId, ConnectionListing, DirectoryId, ErrorCode, InvalidName,
-    PartitionIndex, QueueId, TopicId, TopicName, TopicPartition, UnknownOperation,
-};
-
-pub use tidelog_types::{
-    Compatibility, CompatibilityPolicy, RecordPart, SchemaFormat, SchemaGuid, SchemaId, SchemaMode,
-    SchemaReference, SchemaSettings, SchemaValidation, SchemaVersion, Subject,
-};
-
-pub use tidelog_types::{OldestRecord, RetentionRisk, SkipCounts, SkipReason, TopicProgress};
-
 pub use acks::Acks;
 pub use admin::Admin;
-pub use admin::bucket::{ExpiredRecords, TopicCopy};
-pub use admin::exchanges::Exchanges;
-pub use admin::letters::DeadLetters;
-pub use admin::read::{Excerpt, ExcerptBatch, OpenBatch, StoredBatch};
-pub use admin::route::QueueRoute;
-pub use admin_types::exchanges::{
-    Argument, Arguments, BindingEnd, Destination, Exchange, ExchangeBinding, ExchangeDescription,
-    ExchangeMessage, MessageRoute, Policy, QueueConsumer, QueueDeclaration, QueueUse,
-};
-pub use admin_types::load::{BrokerLoad, GroupLoad, HistoryQuery, LoadHistory, TopicLag, TopicLoad};
-pub use admin_types::mirrors::{Mirror, MirrorChange, MirrorReport, MirrorTopic, PartitionCopy};
-pub use admin_types::moves::{BrokerPlacements, BrokerRole, CopyState, PartitionMove, Placement, Retirement};
-pub use admin_types::queues::{
-    DeadLetterPage, DeadLetterRoute, NewQueue, ParkingQueue, PeekPage, PeekState, QueueChange, QueueConfig,
-    QueueCounts, QueueDeletion, QueueDescription, QueueDetails, QueueOverview, QueuePartition, QueueRates,
-    QueueSummary, QueueTotals, RecordState, RecordStatus, Redrive, RedriveCounts, RedriveStep,
-    WorkerDescription,
-};
-pub use admin_types::schemas::{
-    KnownSchema, NewSchema, RegisteredSchema, Registration, ResolvedSchema, SchemaFilter, SchemaName,
-    SubjectSettings, SubjectVersion,
-};
-pub use admin_types::security::{
-    AclHost, AclNames, AclOperation, AclResource, AclRule, CreatedAccessKey, CreatedToken, InvalidAclHost,
-    IssuedSecret, MissingRight, OwnRights, Password, PasswordReceipt, QuotaListing, QuotaRate,
-    RevokedCertificate, SecurityReceipt, TokenListing, UserListing,
-};
-pub use admin_types::transactions::{HangingTransaction, TransactionDescription};
-pub use admin_types::vhosts::{VhostQueue, VhostQueueFigures};
-pub use admin_types::{
-    BrokerDescription, BrokerFigures, BrokerReport, BrokerStanding, ClusterDescription, CommittedOffset,
-    ConfigChange, ConfigSource, CreatedTopic, DeletedListing, DeletedTopic, GroupCoordinator,
-    GroupDescription, GroupListing, GroupListings, GroupMember, NewPartitions, NewTopic,
-    PartitionDescription, TopicConfig, TopicDescription, TopicKey, TopicListing, TopicListings,
-    UnavailablePartition, WholeGroup,
-};
-pub use client::{Client, ClientBuilder};
-pub use consumer::{
-    AssignedConsumerBuilder, Committer, Consumer, Ends, GroupConsumerBuilder, HookFuture, Marker,
-    OffsetAndMetadata, OffsetReset, OffsetsFuture, RebalanceListener, StartAt,
-};
-pub use encoded::EncodedRecord;
+pub use admin_types::NewTopic;
+pub use admin_types::exchanges::{Arguments, Destination, Exchange, ExchangeBinding, QueueDeclaration};
+pub use admin_types::queues::NewQueue;
+pub use bytes::Bytes;
+pub use client::Client;
+pub use consumer::{Committer, Consumer, HookFuture, OffsetReset, RebalanceListener};
 pub use error::{Error, ErrorKind, Result};
-pub use offsets::{OffsetAt, PartitionOffset};
-pub use producer::{DeliveryFuture, OnceFuture, Producer, ProducerBuilder, SendError};
-pub use propagator::Propagator;
-pub use queue::{Confirmation, Message, QueueSender, Worker, WorkerBuilder};
-pub use queue_types::{
-    Acknowledgement, Hindrance, Outcome, QueueMessage, QueueRecord, ReceiveOptions, ReceivedMessages,
-    RecordPosition,
-};
-pub use record::{ConsumedRecord, Header, IntoBytes, OnceMetadata, Record, RecordMetadata};
-pub use refusal::Refusal;
-pub use tidelog_types::bucket::{PartitionTiers, RestorePoint};
-pub use transactions::{Transaction, TransactionalProducer, TransactionsBuilder};
+pub use offsets::OffsetAt;
+pub use producer::Producer;
+pub use queue::{Message, Worker};
+pub use record::{ConsumedRecord, Header, Record};
+pub use tidelog_types::{ErrorCode, TopicPartition};

@@ -9,7 +9,7 @@ use tracing::Span;
 use crate::record::{Header, Record};
 
 /// Carries a trace from a producer to a consumer, in headers such as `traceparent`. Set one with
-/// [`ClientBuilder::propagator`](crate::ClientBuilder::propagator). OpenTelemetry's propagators
+/// [`propagator`](crate::client::ClientBuilder::propagator). OpenTelemetry's propagators
 /// write and read these maps.
 pub trait Propagator: Send + Sync + 'static {
     /// Adds the headers of the current trace, if there is one. It is called for each record, in the

@@ -5,12 +5,13 @@
 
 #![allow(dead_code, reason = "that it compiles is what is tested")]
 
-use tidelog_client::{
-    BrokerDescription, BrokerId, Client, ClusterDescription, ClusterId, CommittedOffset, ConsumedRecord,
-    CreatedTopic, DirectoryId, Error, ErrorCode, GroupMember, HeaderIter, HeaderView, Headers, InvalidName,
-    PartitionIndex, RecordMetadata, Refusal, TopicDescription, TopicId, TopicListings, TopicName,
-    TopicPartition,
+use tidelog_client::admin::{
+    BrokerDescription, BrokerId, ClusterDescription, ClusterId, CommittedOffset, CreatedTopic, DirectoryId,
+    GroupMember, InvalidName, PartitionIndex, Refusal, TopicDescription, TopicId, TopicListings, TopicName,
 };
+use tidelog_client::consumer::{HeaderIter, HeaderView, Headers};
+use tidelog_client::producer::RecordMetadata;
+use tidelog_client::{Client, ConsumedRecord, Error, ErrorCode, TopicPartition};
 
 fn of_client(client: &Client) -> Option<ClusterId> {
     client.cluster_id()

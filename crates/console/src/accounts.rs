@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_client::{AclRule, Admin, ErrorCode, ErrorKind, Result, TokenListing};
+use tidelog_client::admin::{AclRule, TokenListing};
+use tidelog_client::{Admin, ErrorCode, ErrorKind, Result};
 
 /// The `user` of a rule for every user, and of the default quota.
 pub(crate) const EVERY_USER: &str = "*";

@@ -2,7 +2,8 @@
 
 use futures::future::join_all;
 use serde::Serialize;
-use tidelog_client::{Admin, HistoryQuery, LoadHistory};
+use tidelog_client::Admin;
+use tidelog_client::admin::{HistoryQuery, LoadHistory};
 
 use crate::snapshot::{BROKER_TIMEOUT, Snapshot};
 

@@ -4,7 +4,8 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tidelog_client::{Client, Producer, Result, TopicDescription};
+use tidelog_client::admin::TopicDescription;
+use tidelog_client::{Client, Producer, Result};
 use tidelog_types::limits::MAX_MAX_MESSAGE_BYTES;
 use tokio::time::Instant;
 

@@ -11,10 +11,11 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use futures::future::{BoxFuture, Shared};
 use parking_lot::Mutex;
-use tidelog_client::{
-    Admin, Client, ClientBuilder, ErrorCode, ExchangeDescription, Mirror, PartitionTiers, Policy,
-    QueueOverview, TopicDescription,
+use tidelog_client::admin::{
+    ExchangeDescription, Mirror, PartitionTiers, Policy, QueueOverview, TopicDescription,
 };
+use tidelog_client::client::ClientBuilder;
+use tidelog_client::{Admin, Client, ErrorCode};
 use tidelog_fair::Party;
 use tidelog_toolkit::moves::Survey;
 use tidelog_toolkit::schemas::Decoder;

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use serde::Serialize;
-use tidelog_client::ClientBuilder;
+use tidelog_client::client::ClientBuilder;
 
 /// The settings of one console.
 #[derive(Debug)]

@@ -6,10 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use tidelog_client::{
-    Admin, BrokerDescription, BrokerLoad, BrokerReport, ClusterDescription, GroupLoad, Result, TopicListing,
+use tidelog_client::admin::{
+    BrokerDescription, BrokerLoad, BrokerReport, ClusterDescription, GroupLoad, TopicListing,
     UnavailablePartition,
 };
+use tidelog_client::{Admin, Result};
 use tidelog_toolkit::FindingKind;
 use tidelog_toolkit::lag;
 use tidelog_toolkit::verdict::listeners::{self, Listeners};

@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use anyhow::Result;
-use tidelog_client::{Admin, Mirror, MirrorChange};
+use tidelog_client::Admin;
+use tidelog_client::admin::{Mirror, MirrorChange};
 use tidelog_types::{TopicName, TopicPartition};
 use tokio::time::Instant;
 

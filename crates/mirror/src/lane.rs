@@ -11,7 +11,8 @@ use std::time::Duration;
 use anyhow::Result;
 use futures::{StreamExt as _, stream};
 use parking_lot::Mutex;
-use tidelog_client::{Admin, Mirror, OffsetAt, PartitionCopy};
+use tidelog_client::admin::{Mirror, PartitionCopy};
+use tidelog_client::{Admin, OffsetAt};
 use tidelog_types::{TopicId, TopicPartition};
 use tokio::time::{Instant, sleep, sleep_until};
 

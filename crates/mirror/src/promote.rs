@@ -6,7 +6,8 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail, ensure};
 use bytes::Bytes;
 use regex::Regex;
-use tidelog_client::{Admin, Mirror, MirrorChange, MirrorTopic, OffsetAt, PartitionCopy};
+use tidelog_client::admin::{Mirror, MirrorChange, MirrorTopic, PartitionCopy};
+use tidelog_client::{Admin, OffsetAt};
 use tidelog_types::{PartitionIndex, Printable, TopicId, TopicPartition};
 use tokio::time::{Instant, sleep};
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow, ensure};
 use futures::{StreamExt as _, stream};
-use tidelog_client::{Mirror, MirrorTopic};
+use tidelog_client::admin::{Mirror, MirrorTopic};
 use tidelog_types::{PartitionIndex, Printable, TopicId, TopicName, TopicPartition, plural};
 use tokio::time::Instant;
 

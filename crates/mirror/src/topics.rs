@@ -5,7 +5,8 @@ use std::str::FromStr;
 
 use anyhow::{Result, bail};
 use regex::Regex;
-use tidelog_client::{Admin, Mirror, MirrorChange, MirrorTopic, NewTopic};
+use tidelog_client::admin::{Mirror, MirrorChange, MirrorTopic};
+use tidelog_client::{Admin, NewTopic};
 use tidelog_types::setting::topic::{RETENTION_MS, SETTINGS};
 use tidelog_types::{ErrorCode, TopicName};
 

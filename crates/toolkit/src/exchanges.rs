@@ -1,9 +1,8 @@
 //! Exchanges and bindings as JSON, and their arguments as users write them.
 
 use serde_json::{Map, Value, json};
-use tidelog_client::{
-    Argument, Arguments, Destination, ExchangeBinding, ExchangeDescription, MessageRoute, Policy, QueueUse,
-};
+use tidelog_client::admin::{Argument, ExchangeDescription, MessageRoute, Policy, QueueUse};
+use tidelog_client::{Arguments, Destination, ExchangeBinding};
 
 /// Parses `NAME=TEXT`, or `NAME:=JSON` for a value of another type.
 pub fn parse_argument(text: &str) -> Result<(String, Argument), String> {

@@ -6,9 +6,8 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use serde::Serialize;
-use tidelog_client::{
-    Admin, GroupLoad, OffsetAt, PartitionOffset, SkipCounts, TopicLag, TopicPartition, WholeGroup,
-};
+use tidelog_client::admin::{GroupLoad, PartitionOffset, SkipCounts, TopicLag, WholeGroup};
+use tidelog_client::{Admin, OffsetAt, TopicPartition};
 use tidelog_types::GroupLag;
 
 /// Timeout for looking up one partition.

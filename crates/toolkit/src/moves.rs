@@ -5,10 +5,8 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use serde::Serialize;
-use tidelog_client::{
-    Admin, BrokerPlacements, ClusterDescription, CopyState, Error, ErrorCode, ErrorKind, PartitionMove,
-    Placement,
-};
+use tidelog_client::admin::{BrokerPlacements, ClusterDescription, CopyState, PartitionMove, Placement};
+use tidelog_client::{Admin, Error, ErrorCode, ErrorKind};
 use tidelog_types::sickness::Stage;
 
 /// Time for which one broker's response is awaited.
@@ -338,7 +336,7 @@ pub fn time_to_copy(copies: impl IntoIterator<Item = (u32, u64)>, bytes_per_seco
 
 #[cfg(test)]
 mod tests {
-    use tidelog_client::BrokerStanding;
+    use tidelog_client::admin::BrokerStanding;
 
     use super::*;
     use crate::verdict::tests::cluster;

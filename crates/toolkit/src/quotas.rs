@@ -1,6 +1,7 @@
 //! Changes all parts of a quota at once.
 
-use tidelog_client::{Admin, QuotaRate, Result, SecurityReceipt};
+use tidelog_client::admin::{QuotaRate, SecurityReceipt};
+use tidelog_client::{Admin, Result};
 
 /// Sets or removes these rates, and the limit of stored bytes if `stored` is given. Removing a
 /// limit that is not set also works below its feature level.

@@ -8,7 +8,8 @@ use bytes::Bytes;
 use serde::de::{Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
-use tidelog_client::{Header, Record, RecordPart, SchemaFrame};
+use tidelog_client::admin::{RecordPart, SchemaFrame};
+use tidelog_client::{Header, Record};
 
 use crate::amqp::PROPERTIES_HEADER;
 use crate::moment::{is_in_seconds, moment};

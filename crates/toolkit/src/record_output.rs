@@ -6,7 +6,9 @@ use base64::display::Base64Display;
 use base64::engine::general_purpose::STANDARD;
 use serde::Serialize;
 use serde::ser::{SerializeMap, Serializer};
-use tidelog_client::{ConsumedRecord, Headers, QueueRecord};
+use tidelog_client::ConsumedRecord;
+use tidelog_client::consumer::Headers;
+use tidelog_client::queue::QueueRecord;
 
 use crate::amqp::AmqpMessage;
 use crate::schemas::JsonParts;

@@ -10,7 +10,8 @@ use std::fmt;
 use futures::future::try_join_all;
 use futures::{StreamExt, TryStreamExt};
 use serde::Serialize;
-use tidelog_client::{Admin, ErrorCode, PartitionIndex, TopicName, WholeGroup};
+use tidelog_client::admin::{PartitionIndex, TopicName, WholeGroup};
+use tidelog_client::{Admin, ErrorCode};
 use tidelog_types::{GroupLag, Printable, plural};
 
 /// Maximum number of groups that are described concurrently.

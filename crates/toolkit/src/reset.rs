@@ -13,9 +13,9 @@ use std::fmt;
 use std::ops::Range;
 use std::str::FromStr;
 
-use tidelog_client::{
-    Admin, CommittedOffset, ErrorCode, OffsetAndMetadata, OffsetAt, TopicId, TopicPartition,
-};
+use tidelog_client::admin::{CommittedOffset, TopicId};
+use tidelog_client::consumer::OffsetAndMetadata;
+use tidelog_client::{Admin, ErrorCode, OffsetAt, TopicPartition};
 use tidelog_types::{GroupLag, plural};
 
 pub use plan::Plan;

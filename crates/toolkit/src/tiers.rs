@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::Serialize;
-use tidelog_client::PartitionTiers;
+use tidelog_client::admin::PartitionTiers;
 
 /// A record can count in both sizes.
 #[derive(Debug, Clone, Copy, Serialize)]

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::Serialize;
-use tidelog_client::{BrokerReport, BrokerStanding, ClusterDescription, TopicListing};
+use tidelog_client::admin::{BrokerReport, BrokerStanding, ClusterDescription, TopicListing};
 use tidelog_types::advice::{Explanation, HasAdvice};
 use tidelog_types::{Trouble, TroubleKind, plural};
 
@@ -491,7 +491,7 @@ pub fn lone_state(cluster: &ClusterDescription, topics: &[TopicListing]) -> Opti
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use tidelog_client::BrokerDescription;
+    use tidelog_client::admin::BrokerDescription;
 
     use super::*;
 

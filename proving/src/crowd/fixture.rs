@@ -6,7 +6,7 @@ use bytes::Bytes;
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use serde_json::{Value, json};
-use tidelog_client::Compression;
+use tidelog_client::producer::Compression;
 use tidelog_tests::cluster::crowd::LARGE_BYTES;
 use tidelog_tests::sqs::client::SqsClient;
 use uuid::Uuid;

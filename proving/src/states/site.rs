@@ -3,9 +3,8 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use tidelog_client::{
-    Acknowledgement, Client, NewQueue, NewTopic, Outcome, Producer, ReceiveOptions, Record,
-};
+use tidelog_client::queue::{Acknowledgement, Outcome, ReceiveOptions};
+use tidelog_client::{Client, NewQueue, NewTopic, Producer, Record};
 use tidelog_tests::amqp::client::{AmqpClient, Login};
 use tidelog_tests::bucket::Store;
 use tidelog_tests::cluster::{Cluster, crowd};

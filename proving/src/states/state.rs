@@ -6,7 +6,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
-use tidelog_client::{Argument, ConfigChange, NewQueue, NewTopic, OffsetAt, Policy, QueueChange, Record};
+use tidelog_client::admin::{Argument, ConfigChange, Policy, QueueChange};
+use tidelog_client::{NewQueue, NewTopic, OffsetAt, Record};
 
 use super::declared;
 use super::row::{End, Row, Shape, pairs};

@@ -5,10 +5,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use tidelog_client::{
-    AclOperation, AclRule, Admin, Client, ClientBuilder, Consumer, NewTopic, OffsetAt, Password, Producer,
-    Record, SecurityReceipt,
-};
+use tidelog_client::admin::{AclOperation, AclRule, Password, SecurityReceipt};
+use tidelog_client::client::ClientBuilder;
+use tidelog_client::{Admin, Client, Consumer, NewTopic, OffsetAt, Producer, Record};
 use tidelog_tests::cluster::Cluster;
 use tidelog_tests::retry::{TIMEOUT, insist};
 use tidelog_tests::secure;

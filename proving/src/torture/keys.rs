@@ -11,7 +11,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use futures::future::join_all;
 use parking_lot::Mutex;
-use tidelog_client::{Client, NewTopic, OffsetAt, Producer, Record, TopicId};
+use tidelog_client::admin::TopicId;
+use tidelog_client::{Client, NewTopic, OffsetAt, Producer, Record};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 

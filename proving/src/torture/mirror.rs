@@ -96,7 +96,10 @@ impl MirrorLoad {
         // The faults may have kept its reports away, and a silent mirror cannot be promoted.
         wait::until("the mirror to report", TIMEOUT, async || {
             let (all, _) = target.admin().list_mirrors(None).await?;
-            ensure!(all.iter().any(tidelog_client::Mirror::is_running), "{all:?}");
+            ensure!(
+                all.iter().any(tidelog_client::admin::Mirror::is_running),
+                "{all:?}"
+            );
             Ok(())
         })
         .await?;

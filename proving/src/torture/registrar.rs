@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context, Error, Result, anyhow, ensure};
-use tidelog_client::{
-    Client, Compatibility, ErrorCode, NewSchema, NewTopic, OffsetAt, Record, SchemaFormat, SchemaFrame,
-    SchemaId, SchemaKey, SchemaName, SchemaSettings,
+use tidelog_client::admin::{
+    Compatibility, NewSchema, SchemaFormat, SchemaFrame, SchemaId, SchemaKey, SchemaName, SchemaSettings,
 };
+use tidelog_client::{Client, ErrorCode, NewTopic, OffsetAt, Record};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 

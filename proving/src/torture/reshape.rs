@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use tidelog_client::{BrokerPlacements, Client, PartitionMove, Placement};
+use tidelog_client::Client;
+use tidelog_client::admin::{BrokerPlacements, PartitionMove, Placement};
 use tidelog_tests::cluster::Broker;
 use tidelog_tests::wait;
 

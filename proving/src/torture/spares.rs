@@ -4,7 +4,8 @@ use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use tidelog_client::{Client, Placement};
+use tidelog_client::Client;
+use tidelog_client::admin::Placement;
 use tidelog_tests::cluster::{Cluster, READY};
 use tidelog_tests::links::ClientLinks;
 use tidelog_tests::retry::insist;

@@ -9,7 +9,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng};
-use tidelog_client::{Acknowledgement, Admin, Client, NewQueue, OffsetAt, QueueMessage, ReceiveOptions};
+use tidelog_client::queue::{Acknowledgement, QueueMessage, ReceiveOptions};
+use tidelog_client::{Admin, Client, NewQueue, OffsetAt};
 use tidelog_history::EventKind;
 use tidelog_history::event::{self, CommitResult, Outcome, Place, QueueEvent, QueueRules, Request, Session};
 use tidelog_tests::wait;
@@ -286,16 +287,16 @@ fn verdict(random: &mut StdRng) -> Option<Outcome> {
     })
 }
 
-fn for_client(outcome: Outcome) -> tidelog_client::Outcome {
+fn for_client(outcome: Outcome) -> tidelog_client::queue::Outcome {
     let reason = String::new();
     match outcome {
-        Outcome::Accept => tidelog_client::Outcome::Accept,
-        Outcome::Release(delay) => tidelog_client::Outcome::Release {
+        Outcome::Accept => tidelog_client::queue::Outcome::Accept,
+        Outcome::Release(delay) => tidelog_client::queue::Outcome::Release {
             delay: Some(delay),
             reason,
         },
-        Outcome::Reject => tidelog_client::Outcome::Reject { reason },
-        Outcome::Renew(lock) => tidelog_client::Outcome::Renew { lock: Some(lock) },
-        Outcome::Unused => tidelog_client::Outcome::Unused,
+        Outcome::Reject => tidelog_client::queue::Outcome::Reject { reason },
+        Outcome::Renew(lock) => tidelog_client::queue::Outcome::Renew { lock: Some(lock) },
+        Outcome::Unused => tidelog_client::queue::Outcome::Unused,
     }
 }

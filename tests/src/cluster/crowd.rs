@@ -11,7 +11,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
 use serde_json::json;
-use tidelog_client::{Client, Compression, NewTopic, Record};
+use tidelog_client::producer::Compression;
+use tidelog_client::{Client, NewTopic, Record};
 
 use super::Cluster;
 use super::api::Api;

@@ -4,7 +4,8 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
-use tidelog_client::{Client, NewTopic, OffsetAt, TopicId};
+use tidelog_client::admin::TopicId;
+use tidelog_client::{Client, NewTopic, OffsetAt};
 
 use super::backup::{TIMEOUT, attempt, number, record, run_json};
 use crate::cluster::{Broker, Cluster};

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use futures::future::try_join_all;
-use tidelog_client::{Client, NewTopic, PartitionDescription, Record};
+use tidelog_client::admin::PartitionDescription;
+use tidelog_client::{Client, NewTopic, Record};
 
 use crate::cluster::Cluster;
 

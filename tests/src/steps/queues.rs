@@ -6,10 +6,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use futures::future::{LocalBoxFuture, join_all};
-use tidelog_client::{
-    Acknowledgement, Admin, Client, NewQueue, NewTopic, Outcome, Producer, QueueMessage, ReceiveOptions,
-    Record, RecordPosition, RecordStatus,
-};
+use tidelog_client::admin::RecordStatus;
+use tidelog_client::queue::{Acknowledgement, Outcome, QueueMessage, ReceiveOptions, RecordPosition};
+use tidelog_client::{Admin, Client, NewQueue, NewTopic, Producer, Record};
 
 use crate::cluster::Cluster;
 use crate::wait;

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use tidelog_client::{Client, ErrorCode, NewTopic, OffsetAt, Record, TransactionalProducer};
+use tidelog_client::transaction::TransactionalProducer;
+use tidelog_client::{Client, ErrorCode, NewTopic, OffsetAt, Record};
 use tokio::time::timeout;
 
 use crate::cluster::Cluster;

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use anyhow::{Result, ensure};
 use serde::{Deserialize, Serialize};
-use tidelog_client::{Admin, ConsumedRecord, OffsetAt, PartitionIndex, TopicId, TopicPartition};
+use tidelog_client::admin::{PartitionIndex, TopicId};
+use tidelog_client::{Admin, ConsumedRecord, OffsetAt, TopicPartition};
 
 /// Size of one read.
 const READ_BYTES: u32 = 1 << 20;

@@ -5,10 +5,10 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use tidelog_client::{
-    Acknowledgement, Admin, Client, NewQueue, NewSchema, NewTopic, Outcome, ReceiveOptions, Record,
-    RecordPosition, Redrive, SchemaFilter, SchemaFormat, TransactionalProducer,
-};
+use tidelog_client::admin::{NewSchema, Redrive, SchemaFilter, SchemaFormat};
+use tidelog_client::queue::{Acknowledgement, Outcome, ReceiveOptions, RecordPosition};
+use tidelog_client::transaction::TransactionalProducer;
+use tidelog_client::{Admin, Client, NewQueue, NewTopic, Record};
 
 use crate::cluster::{Cluster, READY};
 use crate::secure::ADMIN;

@@ -6,7 +6,8 @@ use anyhow::{Result, ensure};
 use serde_json::json;
 use tidelog_amqp::method::Bind;
 use tidelog_amqp::{Content, Method, Properties, Value};
-use tidelog_client::{Admin, BindingEnd, Client, NewTopic, Record};
+use tidelog_client::admin::BindingEnd;
+use tidelog_client::{Admin, Client, NewTopic, Record};
 
 use super::{BROKERS, BUCKET, BUCKET_KEY, PASSWORD, serve_level_5};
 use crate::amqp::client::{AmqpClient, Login};

@@ -4,10 +4,9 @@ use std::net::Ipv4Addr;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Result, ensure};
-use tidelog_client::{
-    AclOperation, AclRule, Admin, Client, Compression, NewTopic, PartitionIndex, Password, QuotaRate, Record,
-    TopicPartition,
-};
+use tidelog_client::admin::{AclOperation, AclRule, PartitionIndex, Password, QuotaRate};
+use tidelog_client::producer::Compression;
+use tidelog_client::{Admin, Client, NewTopic, Record, TopicPartition};
 
 use super::{BROKERS, Inventory, Manifest, StoredTopic, archive, level_4, level_5, level_6, pack, topic};
 use crate::cluster::{Cluster, READY};

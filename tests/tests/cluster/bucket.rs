@@ -4,7 +4,8 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
 use tempfile::TempDir;
-use tidelog_client::{Client, NewQueue, OffsetAt, Record, TopicId};
+use tidelog_client::admin::TopicId;
+use tidelog_client::{Client, NewQueue, OffsetAt, Record};
 use tidelog_tests::bucket::Store;
 use tidelog_tests::cluster::{Cluster, READY};
 use tidelog_tests::program::refused;

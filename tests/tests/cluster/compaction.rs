@@ -4,7 +4,8 @@
 mod erasure;
 
 use anyhow::{Context, Result, ensure};
-use tidelog_client::{ErrorCode, NewPartitions, NewTopic, OffsetAt, Record};
+use tidelog_client::admin::NewPartitions;
+use tidelog_client::{ErrorCode, NewTopic, OffsetAt, Record};
 use tidelog_tests::cluster::{Cluster, http_get};
 use tidelog_tests::program::Program;
 use tidelog_tests::steps::compaction::{TIMEOUT, TOPIC, described, start, write};

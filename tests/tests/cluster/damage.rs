@@ -11,7 +11,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use rustix::process::Signal;
-use tidelog_client::{Client, ConfigChange, NewTopic, OffsetAt, Record};
+use tidelog_client::admin::ConfigChange;
+use tidelog_client::{Client, NewTopic, OffsetAt, Record};
 use tidelog_tests::cluster::{Broker, Cluster, READY, http_get};
 use tidelog_tests::program::Program;
 use tidelog_tests::{replicas, wait};

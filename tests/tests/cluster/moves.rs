@@ -4,7 +4,8 @@ use std::path::Path;
 
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
-use tidelog_client::{Client, ErrorCode, OffsetAt, PartitionMove, Record};
+use tidelog_client::admin::PartitionMove;
+use tidelog_client::{Client, ErrorCode, OffsetAt, Record};
 use tidelog_tests::cluster::{Cluster, READY};
 use tidelog_tests::program::Program;
 use tidelog_tests::scenario::in_sync;

@@ -52,7 +52,7 @@ async fn led_by(client: &Client, broker: u32) -> Result<(Vec<u32>, Vec<u32>)> {
     let topic = client.admin().describe_topic(TOPIC).await?;
     let partitions = topic.partitions.iter();
     let (led, others): (Vec<_>, Vec<_>) = partitions.partition(|known| known.leader == Some(broker));
-    let numbers = |known: Vec<&tidelog_client::PartitionDescription>| {
+    let numbers = |known: Vec<&tidelog_client::admin::PartitionDescription>| {
         known.into_iter().map(|known| known.partition).collect()
     };
     Ok((numbers(led), numbers(others)))

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Result, ensure};
-use tidelog_client::Redrive;
+use tidelog_client::admin::Redrive;
 use tidelog_tests::amqp::methods::{Flag, declare};
 use tidelog_tests::amqp::parked::park;
 use tidelog_tests::cluster::READY;

@@ -322,7 +322,7 @@ async fn dead_letters_go_on_with_the_owners_teams_until_one_is_denied() -> Resul
     admin.ok(&["acl", "add", "team:interns", "write", "topic:jobs-dead", "--deny"])?;
     queue.send(&["kept"]).await?;
     let message = queue.next(HOUR).await?;
-    let reject = tidelog_client::Outcome::Reject {
+    let reject = tidelog_client::queue::Outcome::Reject {
         reason: "no".to_owned(),
     };
     queue.acknowledge(&message.receipt, reject).await?;

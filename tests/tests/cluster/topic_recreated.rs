@@ -8,9 +8,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use parking_lot::Mutex;
+use tidelog_client::admin::{PartitionIndex, TopicId};
+use tidelog_client::producer::DeliveryFuture;
 use tidelog_client::{
-    Client, Consumer, DeliveryFuture, Error, ErrorCode, ErrorKind, NewTopic, OffsetAt, OffsetReset,
-    PartitionIndex, Record, TopicId, TopicPartition,
+    Client, Consumer, Error, ErrorCode, ErrorKind, NewTopic, OffsetAt, OffsetReset, Record, TopicPartition,
 };
 use tidelog_tests::cluster::Cluster;
 use tidelog_tests::wait;

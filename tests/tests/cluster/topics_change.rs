@@ -7,9 +7,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use parking_lot::Mutex;
-use tidelog_client::{
-    Client, Consumer, ErrorCode, NewTopic, OffsetAt, OffsetReset, Record, TopicId, TopicPartition,
-};
+use tidelog_client::admin::TopicId;
+use tidelog_client::{Client, Consumer, ErrorCode, NewTopic, OffsetAt, OffsetReset, Record, TopicPartition};
 use tidelog_tests::cluster::{Cluster, READY};
 use tidelog_tests::scenario::in_sync;
 use tidelog_tests::{replicas, wait};
@@ -166,7 +165,7 @@ async fn restored_topic_keeps_records_configs_and_offsets() -> Result<()> {
 fn place(topic: &str, partition: u32) -> TopicPartition {
     TopicPartition {
         topic: topic.parse().expect("a topic's name"),
-        partition: tidelog_client::PartitionIndex(partition),
+        partition: tidelog_client::admin::PartitionIndex(partition),
     }
 }
 

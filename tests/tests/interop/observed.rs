@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
-use tidelog_client::{MirrorChange, NewQueue, NewTopic, OffsetReset, Record};
+use tidelog_client::admin::MirrorChange;
+use tidelog_client::{NewQueue, NewTopic, OffsetReset, Record};
 use tidelog_tests::cluster::{Cluster, READY, http_get};
 use tidelog_tests::issuer::Issuer;
 use tidelog_tests::secure::{self, ADMIN};

@@ -6,7 +6,8 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Result, ensure};
 use serde_json::json;
-use tidelog_client::{Client, Compression, ErrorCode, Record};
+use tidelog_client::producer::Compression;
+use tidelog_client::{Client, ErrorCode, Record};
 use tidelog_tests::cluster::api::Api;
 use tidelog_tests::cluster::http_get;
 use tidelog_tests::program::{Program, stderr};

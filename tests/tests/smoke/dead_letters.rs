@@ -3,7 +3,10 @@
 use anyhow::{Result, ensure};
 use futures::FutureExt;
 use serde_json::json;
-use tidelog_client::{Client, Compression, ConfigChange, NewQueue, NewTopic, Outcome, QueueChange, Redrive};
+use tidelog_client::admin::{ConfigChange, QueueChange, Redrive};
+use tidelog_client::producer::Compression;
+use tidelog_client::queue::Outcome;
+use tidelog_client::{Client, NewQueue, NewTopic};
 use tidelog_tests::cluster::{Cluster, http_get};
 use tidelog_tests::program::{Program, refused, stderr};
 use tidelog_tests::secure::{self, Mode};

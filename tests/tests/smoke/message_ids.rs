@@ -4,10 +4,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
-use tidelog_client::{
-    Acknowledgement, Client, ErrorCode, ErrorKind, NewQueue, NewTopic, Outcome, Producer, ReceiveOptions,
-    Record, Redrive,
-};
+use tidelog_client::admin::Redrive;
+use tidelog_client::queue::{Acknowledgement, Outcome, ReceiveOptions};
+use tidelog_client::{Client, ErrorCode, ErrorKind, NewQueue, NewTopic, Producer, Record};
 use tidelog_tests::cluster::api::Api;
 use tidelog_tests::cluster::{Cluster, http_get};
 use tidelog_tests::program::{Program, refused, stderr};

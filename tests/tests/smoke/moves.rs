@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Result, ensure};
-use tidelog_client::{NewQueue, PartitionMove};
+use tidelog_client::NewQueue;
+use tidelog_client::admin::PartitionMove;
 use tidelog_tests::steps::moves::{TIMEOUT, TOPIC, fill, start};
 use tidelog_tests::wait;
 

@@ -5,10 +5,9 @@ use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context, Result, ensure};
 use futures::future::{FutureExt, try_join_all};
-use tidelog_client::{
-    Acknowledgement, Client, ConfigChange, ErrorCode, HistoryQuery, NewQueue, NewTopic, Outcome, QueueChange,
-    ReceiveOptions, Record, RecordPosition, RecordState, Redrive,
-};
+use tidelog_client::admin::{ConfigChange, HistoryQuery, QueueChange, RecordState, Redrive};
+use tidelog_client::queue::{Acknowledgement, Outcome, ReceiveOptions, RecordPosition};
+use tidelog_client::{Client, ErrorCode, NewQueue, NewTopic, Record};
 use tidelog_tests::cluster::Cluster;
 use tidelog_tests::program::{Program, stderr};
 use tidelog_tests::steps::queues::{HOUR, Queue, TIMEOUT, connect, release, run_all, within};

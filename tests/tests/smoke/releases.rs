@@ -8,7 +8,9 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result, ensure};
 use serde_json::json;
-use tidelog_client::{Acknowledgement, Admin, Client, ErrorCode, Outcome, ReceiveOptions, Record, Redrive};
+use tidelog_client::admin::Redrive;
+use tidelog_client::queue::{Acknowledgement, Outcome, ReceiveOptions};
+use tidelog_client::{Admin, Client, ErrorCode, Record};
 use tidelog_tests::clocks::WrongClocks;
 use tidelog_tests::cluster::{Cluster, READY};
 use tidelog_tests::program::{Program, refused};

@@ -4,7 +4,8 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use tidelog_client::{Client, ConfigChange, NewTopic, PartitionDescription, Producer, Record};
+use tidelog_client::admin::{ConfigChange, PartitionDescription};
+use tidelog_client::{Client, NewTopic, Producer, Record};
 use tidelog_tests::clocks::WrongClocks;
 use tidelog_tests::cluster::{Cluster, READY, http_get};
 use tidelog_tests::wait;

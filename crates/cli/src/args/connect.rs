@@ -7,7 +7,8 @@ use std::time::Duration;
 use anyhow::Result;
 use clap::Args;
 use tidelog_broker_server::server::Addresses;
-use tidelog_client::{Admin, Client, ClientBuilder};
+use tidelog_client::client::ClientBuilder;
+use tidelog_client::{Admin, Client};
 use tokio::net::TcpStream;
 
 use super::login::{CERTS, obstacle_to_saved, with_login};

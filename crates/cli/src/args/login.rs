@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use anyhow::Result;
-use tidelog_client::ClientBuilder;
+use tidelog_client::client::ClientBuilder;
 
 use super::saved_login::{LoginFile, SavedLogin, authority_of};
 use crate::exit::Failure;

@@ -3,7 +3,8 @@
 use anyhow::{Result, ensure};
 use clap::{ArgGroup, Args, Subcommand};
 use indicatif::BinaryBytes;
-use tidelog_client::{Admin, ChannelListing, ConnectionListing};
+use tidelog_client::Admin;
+use tidelog_client::admin::{ChannelListing, ConnectionListing};
 use tidelog_toolkit::units::rough_duration;
 use tidelog_types::plural;
 

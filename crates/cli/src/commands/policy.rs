@@ -3,7 +3,8 @@
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use serde_json::json;
-use tidelog_client::{Admin, Argument, Policy};
+use tidelog_client::Admin;
+use tidelog_client::admin::{Argument, Policy};
 use tidelog_cluster::routing::Vhost;
 use tidelog_toolkit::exchanges::{arguments_text, parse_argument, policy_json};
 

@@ -5,9 +5,8 @@ use std::time::Duration;
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use serde::Serialize;
-use tidelog_client::{
-    Admin, HangingTransaction, PartitionIndex, TopicDescription, TopicPartition, TransactionDescription,
-};
+use tidelog_client::admin::{HangingTransaction, PartitionIndex, TopicDescription, TransactionDescription};
+use tidelog_client::{Admin, TopicPartition};
 use tidelog_toolkit::units::duration;
 use tidelog_types::plural;
 

@@ -12,7 +12,7 @@ use crate::wire::queues as wire;
 /// ```no_run
 /// # async fn example(admin: tidelog_client::Admin) -> tidelog_client::Result<()> {
 /// let letters = admin.dead_letters("payment").parked_in(Some("parking"));
-/// letters.redrive(&tidelog_client::Redrive::default(), drop).await?;
+/// letters.redrive(&tidelog_client::admin::Redrive::default(), drop).await?;
 /// # Ok(())
 /// # }
 /// ```

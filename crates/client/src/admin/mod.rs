@@ -21,24 +21,73 @@ mod vhosts;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use tidelog_types::bucket::PartitionTiers;
 use tidelog_types::{ErrorCode, Isolation, TopicPartition};
 use tokio::time::Instant;
 
 pub(crate) use self::retry::Retry;
 use self::retry::{LagRetry, METADATA_LAG};
-use crate::admin_types::{
-    BrokerFigures, BrokerReport, BrokerStanding, ClusterDescription, ConfigChange, CreatedTopic,
-    DeletedListing, DeletedTopic, NewPartitions, NewTopic, TopicDescription, TopicKey, TopicListings,
-    UnavailablePartition,
-};
 use crate::client::Client;
 use crate::connection::Channel;
 use crate::error::Result;
 use crate::leaders;
-use crate::offsets::{OffsetAt, PartitionOffset};
+use crate::offsets::OffsetAt;
 use crate::wire::admin as wire;
 use crate::wire::log::{DeleteBefore, FindOffset, LeaderOperation, PartitionQuery};
+
+pub use self::bucket::{ExpiredRecords, TopicCopy};
+pub use self::exchanges::Exchanges;
+pub use self::letters::DeadLetters;
+pub use self::read::{Excerpt, ExcerptBatch, OpenBatch, StoredBatch};
+pub use self::route::QueueRoute;
+pub use crate::admin_types::NewTopic;
+pub use crate::admin_types::exchanges::{
+    Argument, BindingEnd, ExchangeDescription, ExchangeMessage, MessageRoute, Policy, QueueConsumer, QueueUse,
+};
+pub use crate::admin_types::exchanges::{
+    Arguments, Destination, Exchange, ExchangeBinding, QueueDeclaration,
+};
+pub use crate::admin_types::load::{BrokerLoad, GroupLoad, HistoryQuery, LoadHistory, TopicLag, TopicLoad};
+pub use crate::admin_types::mirrors::{Mirror, MirrorChange, MirrorReport, MirrorTopic, PartitionCopy};
+pub use crate::admin_types::moves::{
+    BrokerPlacements, BrokerRole, CopyState, PartitionMove, Placement, Retirement,
+};
+pub use crate::admin_types::queues::NewQueue;
+pub use crate::admin_types::queues::{
+    DeadLetterPage, DeadLetterRoute, ParkingQueue, PeekPage, PeekState, QueueChange, QueueConfig,
+    QueueCounts, QueueDeletion, QueueDescription, QueueDetails, QueueOverview, QueuePartition, QueueRates,
+    QueueSummary, QueueTotals, RecordState, RecordStatus, Redrive, RedriveCounts, RedriveStep,
+    WorkerDescription,
+};
+pub use crate::admin_types::schemas::{
+    KnownSchema, NewSchema, RegisteredSchema, Registration, ResolvedSchema, SchemaFilter, SchemaName,
+    SubjectSettings, SubjectVersion,
+};
+pub use crate::admin_types::security::{
+    AclHost, AclNames, AclOperation, AclResource, AclRule, CreatedAccessKey, CreatedToken, InvalidAclHost,
+    IssuedSecret, MissingRight, OwnRights, Password, PasswordReceipt, QuotaListing, QuotaRate,
+    RevokedCertificate, SecurityReceipt, TokenListing, UserListing,
+};
+pub use crate::admin_types::transactions::{HangingTransaction, TransactionDescription};
+pub use crate::admin_types::vhosts::{VhostQueue, VhostQueueFigures};
+pub use crate::admin_types::{
+    BrokerDescription, BrokerFigures, BrokerReport, BrokerStanding, ClusterDescription, CommittedOffset,
+    ConfigChange, ConfigSource, CreatedTopic, DeletedListing, DeletedTopic, GroupCoordinator,
+    GroupDescription, GroupListing, GroupListings, GroupMember, NewPartitions, PartitionDescription,
+    TopicConfig, TopicDescription, TopicKey, TopicListing, TopicListings, UnavailablePartition, WholeGroup,
+};
+pub use crate::offsets::PartitionOffset;
+pub use crate::refusal::Refusal;
+pub use tidelog_record::{SchemaFrame, SchemaKey};
+pub use tidelog_types::bucket::{PartitionTiers, RestorePoint};
+pub use tidelog_types::{
+    BrokerId, ChannelListing, ClusterId, ConnectionListing, DirectoryId, InvalidName, PartitionIndex,
+    QueueId, TopicId, TopicName, UnknownOperation,
+};
+pub use tidelog_types::{
+    Compatibility, CompatibilityPolicy, RecordPart, SchemaFormat, SchemaGuid, SchemaId, SchemaMode,
+    SchemaReference, SchemaSettings, SchemaValidation, SchemaVersion, Subject,
+};
+pub use tidelog_types::{OldestRecord, RetentionRisk, SkipCounts, SkipReason, TopicProgress};
 
 /// Default time for which a call is retried. See [`Admin::timeout`].
 const TIMEOUT: Duration = Duration::from_secs(30);

@@ -15,7 +15,7 @@ impl Admin {
     ///
     /// ```no_run
     /// # async fn example(client: tidelog_client::Client) -> tidelog_client::Result<()> {
-    /// use tidelog_client::PartitionMove;
+    /// use tidelog_client::admin::PartitionMove;
     ///
     /// for result in client.admin().move_partitions(&[PartitionMove::to("orders", 3, [1, 2, 4])]).await? {
     ///     result?;

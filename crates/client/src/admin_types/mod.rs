@@ -100,7 +100,7 @@ impl NewTopic {
 /// Changes to a topic's configs. Configs that are not named stay as they are.
 ///
 /// ```
-/// use tidelog_client::ConfigChange;
+/// use tidelog_client::admin::ConfigChange;
 ///
 /// let change = ConfigChange::default().set("min.insync.replicas", "2").remove("max.message.bytes");
 /// ```
@@ -137,7 +137,7 @@ impl ConfigChange {
 /// The new total number of partitions of a topic. Can be converted from a `u32`.
 ///
 /// ```
-/// use tidelog_client::NewPartitions;
+/// use tidelog_client::admin::NewPartitions;
 ///
 /// assert_eq!(NewPartitions::from(12), NewPartitions::increase_to(12));
 /// ```

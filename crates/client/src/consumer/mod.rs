@@ -60,6 +60,7 @@ pub use committer::Committer;
 pub use listener::{HookFuture, OffsetsFuture, RebalanceListener};
 pub use offset::OffsetAndMetadata;
 pub use options::{OffsetReset, StartAt};
+pub use tidelog_record::{HeaderIter, HeaderView, Headers};
 
 use shared::Shared;
 pub(crate) use source::{Positions, Source};

@@ -3,7 +3,7 @@
 /// An offset to commit, with a metadata string that is stored with it.
 ///
 /// ```
-/// use tidelog_client::OffsetAndMetadata;
+/// use tidelog_client::consumer::OffsetAndMetadata;
 ///
 /// assert_eq!(OffsetAndMetadata::from(42), OffsetAndMetadata::new(42));
 /// assert_eq!(OffsetAndMetadata::new(42).metadata("checkpoint 7").metadata, "checkpoint 7");

@@ -16,7 +16,7 @@ use crate::error::Result;
 /// ```no_run
 /// # async fn example(client: tidelog_client::Client) -> tidelog_client::Result<()> {
 /// use std::time::Duration;
-/// use tidelog_client::Compression;
+/// use tidelog_client::producer::Compression;
 ///
 /// let producer = client
 ///     .producer()

@@ -21,3 +21,8 @@ pub use builder::WorkerBuilder;
 pub use message::{Confirmation, Message};
 pub use sender::QueueSender;
 pub use worker::Worker;
+
+pub use crate::queue_types::{
+    Acknowledgement, Hindrance, Outcome, QueueMessage, QueueRecord, ReceiveOptions, ReceivedMessages,
+    RecordPosition,
+};

@@ -2,7 +2,8 @@
 
 use axum::Json;
 use serde_json::{Value, json};
-use tidelog_client::{BrokerDescription, ErrorCode, HistoryQuery, Placement};
+use tidelog_client::ErrorCode;
+use tidelog_client::admin::{BrokerDescription, HistoryQuery, Placement};
 use tidelog_toolkit::moves::Survey;
 use tidelog_toolkit::verdict::sick;
 

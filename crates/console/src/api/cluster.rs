@@ -7,7 +7,7 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::Extensions;
 use serde_json::{Value, json};
-use tidelog_client::{AclOperation, Mirror};
+use tidelog_client::admin::{AclOperation, Mirror};
 use tidelog_toolkit::lag::lag_of;
 use tidelog_toolkit::verdict::{Severity, bucket, headline, queues};
 use tidelog_types::UserName;

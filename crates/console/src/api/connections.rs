@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use axum::Json;
 use serde_json::json;
-use tidelog_client::ConnectionListing;
+use tidelog_client::admin::ConnectionListing;
 
 use super::Answer;
 use super::input::{PathParts, Query};

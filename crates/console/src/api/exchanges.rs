@@ -6,10 +6,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
-use tidelog_client::{
-    Arguments, BindingEnd, Destination, ErrorCode, Exchange, ExchangeBinding, ExchangeDescription,
-    ExchangeMessage, Exchanges,
-};
+use tidelog_client::admin::{BindingEnd, ExchangeDescription, ExchangeMessage, Exchanges};
+use tidelog_client::{Arguments, Destination, ErrorCode, Exchange, ExchangeBinding};
 use tidelog_toolkit::exchanges::{
     arguments_from_json, binding_json, exchange_json, parse_argument, policy_json, queue_use_json, route_json,
 };

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use axum::Json;
 use serde::Serialize;
 use serde_json::json;
-use tidelog_client::{ErrorCode, HistoryQuery, WholeGroup};
+use tidelog_client::ErrorCode;
+use tidelog_client::admin::{HistoryQuery, WholeGroup};
 use tidelog_toolkit::lag::{self, TopicFigures, known_lag_of, lag_of, partitions_of, readable};
 
 use super::Answer;

@@ -3,7 +3,7 @@
 use axum::Json;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use tidelog_client::PartitionMove;
+use tidelog_client::admin::PartitionMove;
 use tidelog_toolkit::moves::{Survey, Transfer, TransferState, cancel_all, time_to_copy};
 use tidelog_toolkit::verdict::stale;
 

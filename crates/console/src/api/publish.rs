@@ -11,7 +11,9 @@ use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use futures::future::Either;
 use serde::Serialize;
-use tidelog_client::{DeliveryFuture, ErrorCode, ErrorKind, OnceFuture, Producer, QueueRoute, Record};
+use tidelog_client::admin::QueueRoute;
+use tidelog_client::producer::{DeliveryFuture, OnceFuture};
+use tidelog_client::{ErrorCode, ErrorKind, Producer, Record};
 use tidelog_toolkit::schemas::Encoder;
 use tokio::time::{Instant, timeout_at};
 

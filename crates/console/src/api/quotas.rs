@@ -3,7 +3,7 @@
 use axum::Json;
 use serde::{Deserialize, Deserializer};
 use serde_json::{Value, json};
-use tidelog_client::{QuotaListing, QuotaRate};
+use tidelog_client::admin::{QuotaListing, QuotaRate};
 use tidelog_toolkit::quotas;
 
 use super::Answer;

@@ -9,7 +9,7 @@ use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use serde_json::{Value, json};
-use tidelog_client::TopicDescription;
+use tidelog_client::admin::TopicDescription;
 use tidelog_fair::Lease;
 use tidelog_toolkit::filter::Filter;
 use tidelog_toolkit::position::Position;

@@ -5,7 +5,8 @@ use std::collections::VecDeque;
 use axum::Json;
 use axum::response::Response;
 use serde_json::{Value, json};
-use tidelog_client::{ErrorCode, SchemaFilter, SchemaId, SchemaKey, SchemaName, SubjectVersion};
+use tidelog_client::ErrorCode;
+use tidelog_client::admin::{SchemaFilter, SchemaId, SchemaKey, SchemaName, SubjectVersion};
 use tidelog_toolkit::schemas::{ShownSchema, ShownVersion};
 
 use super::Answer;

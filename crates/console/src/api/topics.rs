@@ -6,10 +6,11 @@ use axum::Json;
 use axum::http::StatusCode;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use tidelog_client::{
-    ConfigChange, ConfigSource, ErrorCode, HistoryQuery, InvalidName, NewPartitions, NewTopic,
-    PartitionDescription, TopicId, TopicKey,
+use tidelog_client::admin::{
+    ConfigChange, ConfigSource, HistoryQuery, InvalidName, NewPartitions, PartitionDescription, TopicId,
+    TopicKey,
 };
+use tidelog_client::{ErrorCode, NewTopic};
 use tidelog_toolkit::reordering;
 use tidelog_toolkit::suggest::near;
 use tidelog_toolkit::tiers::{ShownTiers, TierSizes};

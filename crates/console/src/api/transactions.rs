@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use tidelog_client::{TopicDescription, TransactionDescription};
+use tidelog_client::admin::{TopicDescription, TransactionDescription};
 
 use crate::sessions::Session;
 

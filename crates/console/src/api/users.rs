@@ -2,7 +2,8 @@
 
 use axum::Json;
 use serde_json::{Value, json};
-use tidelog_client::{AclRule, ErrorCode, TokenListing};
+use tidelog_client::ErrorCode;
+use tidelog_client::admin::{AclRule, TokenListing};
 
 use super::Answer;
 use super::input::{MAX_ROWS, PathParts, Query};

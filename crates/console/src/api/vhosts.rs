@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use axum::Json;
 use serde_json::json;
-use tidelog_client::QueueOverview;
+use tidelog_client::admin::QueueOverview;
 
 use super::Answer;
 use super::input::Query;

@@ -6,7 +6,8 @@ use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Map, Value, json};
-use tidelog_client::{BindingEnd, Destination, ExchangeBinding};
+use tidelog_client::admin::BindingEnd;
+use tidelog_client::{Destination, ExchangeBinding};
 use tidelog_toolkit::definitions::{BindingEntry, Topology};
 use tidelog_toolkit::exchanges::arguments_from_json;
 

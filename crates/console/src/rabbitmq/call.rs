@@ -10,7 +10,8 @@ use axum::http::StatusCode;
 use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
 use serde_json::{Map, Value};
-use tidelog_client::{Admin, Exchanges};
+use tidelog_client::Admin;
+use tidelog_client::admin::Exchanges;
 use tidelog_fair::Lease;
 use tidelog_toolkit::definitions::{Names, Topology};
 

@@ -7,7 +7,8 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use serde_json::{Value, json};
-use tidelog_client::{AclOperation, BrokerDescription, BrokerReport, ErrorCode};
+use tidelog_client::ErrorCode;
+use tidelog_client::admin::{AclOperation, BrokerDescription, BrokerReport};
 use tidelog_toolkit::definitions::{PRODUCT, RABBITMQ_VERSION};
 use tidelog_types::TroubleKind;
 

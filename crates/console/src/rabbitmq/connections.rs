@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use serde_json::{Value, json};
-use tidelog_client::ConnectionListing;
+use tidelog_client::admin::ConnectionListing;
 
 use super::call::Call;
 use super::error::{Answer, Error};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use tidelog_client::{VhostQueue, VhostQueueFigures};
+use tidelog_client::admin::{VhostQueue, VhostQueueFigures};
 use tidelog_toolkit::definitions::ROOT;
 
 use super::error::Error;

@@ -3,7 +3,7 @@
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use serde_json::json;
-use tidelog_client::Policy;
+use tidelog_client::admin::Policy;
 use tidelog_toolkit::definitions::{PolicyEntry, policies};
 use tidelog_toolkit::exchanges::arguments_from_json;
 

@@ -6,7 +6,8 @@ use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use futures::{StreamExt, TryStreamExt, stream};
 use serde_json::{Value, json};
-use tidelog_client::{QueueConsumer, QueueDeclaration, VhostQueue};
+use tidelog_client::QueueDeclaration;
+use tidelog_client::admin::{QueueConsumer, VhostQueue};
 use tidelog_toolkit::definitions::{Names, ROOT};
 use tidelog_toolkit::exchanges::{arguments_from_json, arguments_json};
 

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use serde_json::{Value, json};
-use tidelog_client::VhostQueueFigures;
+use tidelog_client::admin::VhostQueueFigures;
 use tidelog_toolkit::definitions::Definitions;
 
 use super::call::{Call, Fields};

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
-use tidelog_client::TopicId;
+use tidelog_client::admin::TopicId;
 
 /// Number of bytes of the topic's id. They tell a topic from an earlier one of the same name.
 const ID_BYTES: usize = 3;

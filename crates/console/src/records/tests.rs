@@ -6,7 +6,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use proptest::prelude::*;
-use tidelog_client::{ExcerptBatch, Record, TopicId};
+use tidelog_client::Record;
+use tidelog_client::admin::{ExcerptBatch, TopicId};
 
 use regex::bytes::Regex;
 

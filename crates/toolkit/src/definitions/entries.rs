@@ -3,7 +3,7 @@
 
 use serde::Serialize;
 use serde_json::{Map, Value};
-use tidelog_client::Policy;
+use tidelog_client::admin::Policy;
 
 use crate::exchanges::arguments_json;
 

@@ -6,7 +6,8 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use serde_json::{Map, Value};
-use tidelog_client::{Destination, ExchangeBinding, ExchangeDescription, VhostQueue};
+use tidelog_client::admin::{ExchangeDescription, VhostQueue};
+use tidelog_client::{Destination, ExchangeBinding};
 
 use super::entries::{BindingEntry, DestinationKind, ExchangeEntry, QueueEntry, is_built_in};
 use crate::exchanges::arguments_json;

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use tidelog_client::{Admin, ExchangeDescription, Exchanges, Result, VhostQueue};
+use tidelog_client::admin::{ExchangeDescription, Exchanges, VhostQueue};
+use tidelog_client::{Admin, Result};
 
 use super::entries::{BindingEntry, ExchangeEntry, PolicyEntry};
 use super::names::{Names, ROOT};

@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 
 use serde::Serialize;
-use tidelog_client::{
-    DeadLetterRoute, Hindrance, QueueCounts, QueueDetails, QueueId, QueueMessage, QueueOverview, QueueRates,
-    QueueSummary, RecordPosition, RecordState, RecordStatus, TopicName,
+use tidelog_client::admin::{
+    DeadLetterRoute, QueueCounts, QueueDetails, QueueId, QueueOverview, QueueRates, QueueSummary,
+    RecordState, RecordStatus, TopicName,
 };
+use tidelog_client::queue::{Hindrance, QueueMessage, RecordPosition};
 
 use crate::record_output::ShownRecord;
 use crate::schemas::JsonParts;

@@ -4,7 +4,8 @@ pub mod json;
 mod options;
 
 pub use options::QueueOptions;
-use tidelog_client::{Hindrance, PeekState, RecordPosition};
+use tidelog_client::admin::PeekState;
+use tidelog_client::queue::{Hindrance, RecordPosition};
 use tidelog_types::HindranceKind;
 
 use crate::FindingKind;

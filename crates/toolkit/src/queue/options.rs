@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_client::{NewQueue, QueueChange};
+use tidelog_client::NewQueue;
+use tidelog_client::admin::QueueChange;
 use tidelog_types::setting::queue::{DEAD_LETTER_TOPIC, SETTINGS};
 
 use crate::settings::{NONE, stored_value};

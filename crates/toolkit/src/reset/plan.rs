@@ -6,7 +6,8 @@ use std::str::FromStr;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use tidelog_client::{PartitionIndex, TopicId, TopicName, TopicPartition};
+use tidelog_client::TopicPartition;
+use tidelog_client::admin::{PartitionIndex, TopicId, TopicName};
 
 use super::{OffsetsByPartition, PartitionReset, Reset, ResetError};
 

@@ -1,5 +1,5 @@
 use proptest::prelude::*;
-use tidelog_client::PartitionIndex;
+use tidelog_client::admin::PartitionIndex;
 
 use super::*;
 

@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use serde_json::value::RawValue;
-use tidelog_client::{
-    Admin, EncodedRecord, KnownSchema, RecordPart, Result, SchemaFrame, SchemaId, SchemaKey, SchemaName,
-};
+use tidelog_client::admin::{KnownSchema, RecordPart, SchemaFrame, SchemaId, SchemaKey, SchemaName};
+use tidelog_client::producer::EncodedRecord;
+use tidelog_client::{Admin, Result};
 use tidelog_schema::Schema;
 use tokio::runtime::Handle;
 

@@ -4,9 +4,8 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tidelog_client::{
-    Admin, KnownSchema, RecordPart, Result, SchemaFrame, SchemaId, SchemaName, SchemaValidation,
-};
+use tidelog_client::admin::{KnownSchema, RecordPart, SchemaFrame, SchemaId, SchemaName, SchemaValidation};
+use tidelog_client::{Admin, Result};
 use tidelog_schema::Schema;
 
 use super::models::Models;

@@ -1,7 +1,7 @@
 //! The JSON forms of schemas.
 
 use serde::Serialize;
-use tidelog_client::{
+use tidelog_client::admin::{
     Compatibility, ResolvedSchema, SchemaFormat, SchemaId, SchemaReference, SchemaVersion, Subject,
     SubjectVersion,
 };

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use tidelog_client::{RegisteredSchema, ResolvedSchema, SchemaGuid, SchemaId};
+use tidelog_client::admin::{RegisteredSchema, ResolvedSchema, SchemaGuid, SchemaId};
 use tidelog_schema::{Schema, Source};
 
 /// Memory above which the cache is emptied, in bytes.

@@ -109,7 +109,7 @@ mod tests {
     use std::collections::BTreeMap;
     use std::time::Duration;
 
-    use tidelog_client::{BrokerFigures, BrokerReport};
+    use tidelog_client::admin::{BrokerFigures, BrokerReport};
     use tidelog_types::advice::Explanation;
 
     use super::*;

@@ -5,7 +5,8 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use futures::future::join_all;
-use tidelog_client::{Admin, ClusterDescription, GroupLoad, RetentionRisk, TopicLag};
+use tidelog_client::Admin;
+use tidelog_client::admin::{ClusterDescription, GroupLoad, RetentionRisk, TopicLag};
 use tidelog_types::printable::Printable;
 
 use super::{HealthFinding, MAX_NAMES, counted, first_names, sentence};

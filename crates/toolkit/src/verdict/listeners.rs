@@ -8,7 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::StreamExt as _;
-use tidelog_client::{Admin, ClusterDescription};
+use tidelog_client::Admin;
+use tidelog_client::admin::ClusterDescription;
 
 use super::{Figures, HealthFinding, Severity};
 use crate::FindingKind;

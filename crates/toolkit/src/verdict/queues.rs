@@ -4,7 +4,9 @@
 use std::collections::{BTreeMap, HashSet};
 
 use futures::StreamExt;
-use tidelog_client::{Admin, BindingEnd, Hindrance, QueueDetails, QueueSummary};
+use tidelog_client::Admin;
+use tidelog_client::admin::{BindingEnd, QueueDetails, QueueSummary};
+use tidelog_client::queue::Hindrance;
 use tidelog_types::HindranceKind;
 use tidelog_types::advice::{Explanation, HasAdvice};
 use tidelog_types::setting::queue::{DEAD_LETTER_EXCHANGE, TIME_TO_LIVE_MS};

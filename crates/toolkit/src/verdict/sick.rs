@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_client::{BrokerReport, ClusterDescription};
+use tidelog_client::admin::{BrokerReport, ClusterDescription};
 use tidelog_types::sickness::{Sickness, Stage, Symptom};
 
 /// Returns a broker's mark, as the metadata leader knows it, or else another broker.

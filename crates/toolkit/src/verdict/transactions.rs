@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use tidelog_client::{Admin, ClusterDescription, ErrorKind, HangingTransaction, QueueSummary};
+use tidelog_client::admin::{ClusterDescription, HangingTransaction, QueueSummary};
+use tidelog_client::{Admin, ErrorKind};
 use tidelog_types::Printable;
 
 use super::{HealthFinding, MAX_NAMES, first_names, sentence};

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use tidelog_client::{Admin, ClusterDescription, UnavailablePartition};
+use tidelog_client::Admin;
+use tidelog_client::admin::{ClusterDescription, UnavailablePartition};
 
 use super::{HealthFinding, first_names};
 use crate::FindingKind;

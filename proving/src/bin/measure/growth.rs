@@ -9,7 +9,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use futures::StreamExt as _;
-use tidelog_client::{Admin, Client, ConfigChange, NewQueue, NewTopic, QueueChange};
+use tidelog_client::admin::{ConfigChange, QueueChange};
+use tidelog_client::{Admin, Client, NewQueue, NewTopic};
 use tidelog_tests::cluster::Cluster;
 use tidelog_tests::wait;
 use tokio::time::sleep;

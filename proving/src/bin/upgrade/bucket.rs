@@ -5,7 +5,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use tidelog_client::ConfigChange;
+use tidelog_client::admin::ConfigChange;
 use tidelog_tests::bucket::{Garage, Store};
 use tidelog_tests::cluster::{Broker, Cluster};
 use tidelog_tests::program::stderr;

@@ -1,7 +1,7 @@
 //! The requests that create the things which the rows name.
 
 use serde_json::json;
-use tidelog_client::Compression;
+use tidelog_client::producer::Compression;
 use tidelog_tests::sqs::client::arn;
 
 use super::grpc_calls::{add_rules, create_queue, create_topic, init, register};

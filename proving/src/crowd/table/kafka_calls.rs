@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use kafka_protocol::messages;
 use kafka_protocol::protocol::StrBytes;
-use tidelog_client::Compression;
+use tidelog_client::producer::Compression;
 use tidelog_types::ErrorCode;
 
 use crate::crowd::fixture::{Fixture, Recipe, SUBSCRIPTION, absent, batch, long_name, random_name};

@@ -7,7 +7,8 @@ use anyhow::{Context, Result, ensure};
 use parking_lot::Mutex;
 use tidelog_amqp::method::Consume;
 use tidelog_amqp::{Content, Method, Properties, Value};
-use tidelog_client::{Argument, Client, Policy};
+use tidelog_client::Client;
+use tidelog_client::admin::{Argument, Policy};
 use tidelog_tests::amqp::client::AmqpClient;
 use tidelog_tests::amqp::methods::{
     Flag, ack, bind, declare, declare_with, exchange, exchange_with, prefetch, table, text,

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use anyhow::{Result, ensure};
-use tidelog_client::{Client, ConsumedRecord, OffsetAt, SchemaFilter};
+use tidelog_client::admin::SchemaFilter;
+use tidelog_client::{Client, ConsumedRecord, OffsetAt};
 use tidelog_tests::retry::TIMEOUT;
 
 #[derive(Default)]

@@ -7,9 +7,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use futures::future::try_join_all;
 use parking_lot::Mutex;
-use tidelog_client::{
-    Acknowledgement, Client, NewQueue, NewTopic, OffsetAt, OffsetReset, Outcome, ReceiveOptions, Record,
-};
+use tidelog_client::queue::{Acknowledgement, Outcome, ReceiveOptions};
+use tidelog_client::{Client, NewQueue, NewTopic, OffsetAt, OffsetReset, Record};
 use tidelog_tests::retry::TIMEOUT;
 use tidelog_tests::steps::backup::number;
 use tidelog_tests::wait;

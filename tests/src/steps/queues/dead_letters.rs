@@ -2,7 +2,9 @@
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
-use tidelog_client::{Client, Outcome, QueueChange, Record};
+use tidelog_client::admin::QueueChange;
+use tidelog_client::queue::Outcome;
+use tidelog_client::{Client, Record};
 
 use super::{HOUR, Queue, TIMEOUT};
 use crate::sqs::client::{SqsClient, arn};

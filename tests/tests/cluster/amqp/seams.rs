@@ -5,7 +5,8 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use tidelog_amqp::Value;
 use tidelog_amqp::limits::MAX_BODY_BYTES;
-use tidelog_client::{NewQueue, NewTopic, QueueChange, Redrive};
+use tidelog_client::admin::{QueueChange, Redrive};
+use tidelog_client::{NewQueue, NewTopic};
 use tidelog_tests::amqp::client::{AmqpClient, Closure, Login};
 use tidelog_tests::amqp::methods::Flag::{Durable, Exclusive};
 use tidelog_tests::amqp::methods::{

@@ -1,7 +1,8 @@
 //! Workers and locks while brokers die.
 
 use anyhow::{Context, Result, ensure};
-use tidelog_client::{Outcome, RecordState};
+use tidelog_client::admin::RecordState;
+use tidelog_client::queue::Outcome;
 use tidelog_tests::cluster::{Cluster, READY};
 use tidelog_tests::steps::queues::{HOUR, Queue, TIMEOUT, connect, release, within};
 use tidelog_tests::wait;

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
-use tidelog_client::{Client, ErrorCode, ErrorKind, NewQueue, ReceiveOptions, Record};
+use tidelog_client::queue::ReceiveOptions;
+use tidelog_client::{Client, ErrorCode, ErrorKind, NewQueue, Record};
 use tidelog_tests::cluster::Cluster;
 use tidelog_tests::program::{Program, refused, stderr};
 use tidelog_tests::sqs::client::{SqsClient, url};

@@ -2,9 +2,9 @@
 
 use anyhow::{Context, Result, ensure};
 use futures::future::try_join_all;
-use tidelog_client::{
-    Client, NewQueue, NewTopic, Outcome, QueueChange, ReceiveOptions, Record, RecordState, Redrive,
-};
+use tidelog_client::admin::{QueueChange, RecordState, Redrive};
+use tidelog_client::queue::{Outcome, ReceiveOptions};
+use tidelog_client::{Client, NewQueue, NewTopic, Record};
 use tidelog_tests::cluster::Cluster;
 use tidelog_tests::steps::queues::{HOUR, Queue, TIMEOUT, connect};
 use tidelog_tests::wait;

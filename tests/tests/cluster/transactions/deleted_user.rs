@@ -1,7 +1,8 @@
 //! A deleted user holds up no reader and no worker.
 
 use anyhow::{Result, ensure};
-use tidelog_client::{Client, NewQueue, ReceiveOptions};
+use tidelog_client::queue::ReceiveOptions;
+use tidelog_client::{Client, NewQueue};
 use tidelog_tests::cluster::READY;
 use tidelog_tests::steps::transactions::{LONG, TIMEOUT, becomes, create, instance, record, text};
 use tidelog_tests::{secure, wait};

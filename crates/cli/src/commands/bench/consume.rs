@@ -6,7 +6,9 @@ use std::time::Instant;
 use anyhow::Result;
 use bytes::Bytes;
 use clap::Args;
-use tidelog_client::{Consumer, OffsetAt, PartitionOffset, StartAt};
+use tidelog_client::admin::PartitionOffset;
+use tidelog_client::consumer::StartAt;
+use tidelog_client::{Consumer, OffsetAt};
 use tokio_util::sync::CancellationToken;
 
 use super::CommonFlags;

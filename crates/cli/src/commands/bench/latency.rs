@@ -6,7 +6,8 @@ use anyhow::Result;
 use clap::Args;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use tidelog_client::{DeliveryFuture, Producer};
+use tidelog_client::Producer;
+use tidelog_client::producer::DeliveryFuture;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 

@@ -7,7 +7,8 @@ use anyhow::Result;
 use clap::Args;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use tidelog_client::{Acks, DeliveryFuture, Producer};
+use tidelog_client::producer::DeliveryFuture;
+use tidelog_client::{Acks, Producer};
 use tokio_util::sync::CancellationToken;
 
 use super::CommonFlags;

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use serde::Serialize;
-use tidelog_client::RevokedCertificate;
+use tidelog_client::admin::RevokedCertificate;
 use tidelog_tls::{CERTIFICATE_FILE, Certificate, PREVIOUS_FILE};
 
 use super::{Flags, usage};

@@ -3,7 +3,8 @@
 use anyhow::{Context, Result, bail};
 use clap::Args;
 use serde::Serialize;
-use tidelog_client::{Admin, PartitionMove};
+use tidelog_client::Admin;
+use tidelog_client::admin::PartitionMove;
 use tidelog_cluster::balance::{BrokerState, Goal};
 use tidelog_toolkit::moves::{Survey, cancel_all};
 use tidelog_types::plural;

@@ -8,7 +8,8 @@ use clap::Args;
 use futures::StreamExt;
 use indicatif::{BinaryBytes, HumanDuration};
 use serde::Serialize;
-use tidelog_client::{Admin, BrokerDescription, BrokerReport, BrokerRole, ClusterDescription};
+use tidelog_client::Admin;
+use tidelog_client::admin::{BrokerDescription, BrokerReport, BrokerRole, ClusterDescription};
 use tidelog_toolkit::verdict::{sick, unavailable};
 use tidelog_types::TroubleKind;
 use tidelog_types::sickness::Sickness;
@@ -421,7 +422,7 @@ pub(super) mod tests {
     }
 
     pub(in super::super) fn figures() -> Figures {
-        let figures = tidelog_client::BrokerFigures {
+        let figures = tidelog_client::admin::BrokerFigures {
             broker_id: 1,
             version: "0.1.0 (1a2b3c4d5e6f)".to_owned(),
             uptime: Duration::from_hours(3),

@@ -3,7 +3,8 @@
 use std::str::FromStr;
 
 use anyhow::Result;
-use tidelog_client::{OffsetAt, OffsetReset, StartAt};
+use tidelog_client::consumer::StartAt;
+use tidelog_client::{OffsetAt, OffsetReset};
 use tidelog_toolkit::position::Position;
 
 use crate::exit::Failure;

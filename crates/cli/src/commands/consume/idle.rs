@@ -2,7 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use tidelog_client::{Client, Consumer, GroupDescription};
+use tidelog_client::admin::GroupDescription;
+use tidelog_client::{Client, Consumer};
 use tidelog_types::plural;
 
 use crate::report;
@@ -87,7 +88,8 @@ fn explain(group: &GroupDescription) -> String {
 
 #[cfg(test)]
 mod tests {
-    use tidelog_client::{GroupMember, TopicPartition};
+    use tidelog_client::TopicPartition;
+    use tidelog_client::admin::GroupMember;
     use tidelog_types::PartitionIndex;
 
     use super::*;

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use anyhow::Result;
 use futures::FutureExt;
-use tidelog_client::{ConsumedRecord, Consumer, OffsetAt, PartitionIndex, TopicPartition};
+use tidelog_client::admin::PartitionIndex;
+use tidelog_client::{ConsumedRecord, Consumer, OffsetAt, TopicPartition};
 use tidelog_toolkit::filter::Filter;
 use tidelog_toolkit::schemas::{Decoder, JsonParts};
 use tidelog_types::plural;

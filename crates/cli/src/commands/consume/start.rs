@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::Result;
-use tidelog_client::{Client, OffsetAt, StartAt, TopicPartition};
+use tidelog_client::consumer::StartAt;
+use tidelog_client::{Client, OffsetAt, TopicPartition};
 
 use super::from::From;
 use crate::report;
@@ -52,7 +53,7 @@ async fn bounds(client: &Client, partitions: &[TopicPartition], timeout: Duratio
     let at = |at| partitions.iter().cloned().map(move |partition| (partition, at));
     let starts = admin.list_offsets(at(OffsetAt::Earliest)).await?;
     let ends = admin.list_offsets(at(OffsetAt::Latest)).await?;
-    let bound = |(partition, end): (TopicPartition, tidelog_client::PartitionOffset)| {
+    let bound = |(partition, end): (TopicPartition, tidelog_client::admin::PartitionOffset)| {
         let start = starts.get(&partition).map_or(0, |start| start.offset);
         (partition, (start, end.offset))
     };

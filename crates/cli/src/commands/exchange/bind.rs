@@ -2,7 +2,8 @@
 
 use anyhow::Result;
 use clap::Args;
-use tidelog_client::{Argument, BindingEnd, Destination, ExchangeBinding};
+use tidelog_client::admin::{Argument, BindingEnd};
+use tidelog_client::{Destination, ExchangeBinding};
 use tidelog_cluster::routing::Vhost;
 use tidelog_toolkit::exchanges::{binding_json, parse_argument};
 

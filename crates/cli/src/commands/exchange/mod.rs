@@ -10,7 +10,8 @@ pub(super) mod tables;
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use tidelog_client::{Admin, ErrorCode, Exchanges};
+use tidelog_client::admin::Exchanges;
+use tidelog_client::{Admin, ErrorCode};
 use tidelog_cluster::routing::Vhost;
 
 use super::{Effect, run_interruptible};

@@ -5,7 +5,7 @@ use std::io::{self, Read as _};
 use anyhow::{Context as _, Result};
 use clap::Args;
 use serde_json::json;
-use tidelog_client::{Argument, ExchangeMessage};
+use tidelog_client::admin::{Argument, ExchangeMessage};
 use tidelog_cluster::routing::Vhost;
 use tidelog_toolkit::exchanges::parse_argument;
 

@@ -2,7 +2,8 @@
 
 use anyhow::Result;
 use clap::Args;
-use tidelog_client::{Argument, Arguments, BindingEnd};
+use tidelog_client::Arguments;
+use tidelog_client::admin::{Argument, BindingEnd};
 use tidelog_toolkit::exchanges::{binding_json, exchange_json, parse_argument, route_json};
 use tidelog_types::plural;
 

@@ -1,6 +1,7 @@
 //! Tables of exchanges, bindings, declarations and consumers.
 
-use tidelog_client::{Destination, ExchangeBinding, ExchangeDescription, QueueUse};
+use tidelog_client::admin::{ExchangeDescription, QueueUse};
+use tidelog_client::{Destination, ExchangeBinding};
 use tidelog_toolkit::exchanges::arguments_text;
 
 use crate::output::{Columns, or_dash, unless_empty};

@@ -6,7 +6,8 @@ use std::ops::Range;
 use anyhow::Result;
 use clap::Args;
 use serde::Serialize;
-use tidelog_client::{GroupCoordinator, TopicPartition, WholeGroup};
+use tidelog_client::TopicPartition;
+use tidelog_client::admin::{GroupCoordinator, WholeGroup};
 use tidelog_toolkit::lag::{self, TopicFigures, partitions_of, readable, skips_text};
 use tidelog_toolkit::units::rough_duration;
 use tidelog_types::plural;
@@ -297,7 +298,7 @@ fn offsets(group: &ShownGroup) -> Columns {
 
 #[cfg(test)]
 mod tests {
-    use tidelog_client::{CommittedOffset, GroupDescription, GroupMember};
+    use tidelog_client::admin::{CommittedOffset, GroupDescription, GroupMember};
 
     use super::*;
 

@@ -6,7 +6,8 @@ use std::ops::Range;
 use anyhow::Result;
 use clap::Args;
 use serde::Serialize;
-use tidelog_client::{Admin, ErrorCode, TopicPartition, WholeGroup};
+use tidelog_client::admin::WholeGroup;
+use tidelog_client::{Admin, ErrorCode, TopicPartition};
 use tidelog_toolkit::lag::{partitions_of, readable, sum};
 
 use super::describe::{ShownOffset, progress, report_beyond_end};

@@ -3,7 +3,7 @@
 use anyhow::Result;
 use clap::Args;
 use serde::Serialize;
-use tidelog_client::GroupListing;
+use tidelog_client::admin::GroupListing;
 
 use crate::args::ConnectFlags;
 use crate::output::{self, Columns, OutputFlag};

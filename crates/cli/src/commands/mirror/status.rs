@@ -6,7 +6,7 @@ use anyhow::Result;
 use bytesize::ByteSize;
 use clap::Args;
 use serde_json::{Value, json};
-use tidelog_client::{Mirror, MirrorReport, MirrorTopic};
+use tidelog_client::admin::{Mirror, MirrorReport, MirrorTopic};
 use tidelog_toolkit::units::rough_duration;
 
 use crate::args::ConnectFlags;

@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use serde::Serialize;
-use tidelog_client::RecordMetadata;
+use tidelog_client::producer::RecordMetadata;
 
 use crate::exit::is_broken_pipe;
 use crate::output::{Stdout, write_json_line};

@@ -1,7 +1,8 @@
 //! `--expect-offset`: sends the whole input as one batch, which must begin at an offset.
 
 use anyhow::Result;
-use tidelog_client::{Record, RecordMetadata};
+use tidelog_client::Record;
+use tidelog_client::producer::RecordMetadata;
 use tidelog_types::limits::MAX_MAX_MESSAGE_BYTES;
 use tidelog_types::plural;
 use tokio_util::sync::CancellationToken;

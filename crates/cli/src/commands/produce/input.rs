@@ -3,7 +3,8 @@
 use bytes::Bytes;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, ValueEnum};
-use tidelog_client::{Header, Record, RecordPart};
+use tidelog_client::admin::RecordPart;
+use tidelog_client::{Header, Record};
 
 use tidelog_toolkit::moment::coming_moment;
 use tidelog_toolkit::record_input::JsonRecord;

@@ -11,10 +11,9 @@ use bytes::Bytes;
 use futures::future::Either;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
-use tidelog_client::{
-    Client, DeliveryFuture, Error, ErrorCode, ErrorKind, OnceFuture, Producer, QueueRoute, Record,
-    RecordMetadata,
-};
+use tidelog_client::admin::QueueRoute;
+use tidelog_client::producer::{DeliveryFuture, OnceFuture, RecordMetadata};
+use tidelog_client::{Client, Error, ErrorCode, ErrorKind, Producer, Record};
 use tidelog_toolkit::schemas::Encoder;
 use tidelog_types::plural;
 use tokio_util::sync::CancellationToken;

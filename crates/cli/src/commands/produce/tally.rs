@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use tidelog_client::{Error, RecordMetadata};
+use tidelog_client::Error;
+use tidelog_client::producer::RecordMetadata;
 use tidelog_types::plural;
 
 /// Maximum number of failure kinds that are counted separately.

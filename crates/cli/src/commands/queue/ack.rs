@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use clap::{ArgGroup, Args};
-use tidelog_client::{Acknowledgement, Outcome};
+use tidelog_client::queue::{Acknowledgement, Outcome};
 use tidelog_toolkit::units::duration;
 
 use crate::args::ConnectFlags;

@@ -1,7 +1,7 @@
 //! The tables and cells that several commands show.
 
 use jiff::Timestamp;
-use tidelog_client::{QueueCounts, QueueRates, QueueSummary};
+use tidelog_client::admin::{QueueCounts, QueueRates, QueueSummary};
 use tidelog_toolkit::units::rough_duration;
 
 use crate::output::{Columns, or_dash};

@@ -3,7 +3,8 @@
 use anyhow::Result;
 use clap::Args;
 use serde::Serialize;
-use tidelog_client::{Admin, ErrorCode, QueueDetails, QueueId};
+use tidelog_client::admin::{QueueDetails, QueueId};
+use tidelog_client::{Admin, ErrorCode};
 use tidelog_types::HindranceKind;
 use tidelog_types::setting::queue::START;
 

@@ -4,9 +4,8 @@ use anyhow::Result;
 use clap::Args;
 use serde::Serialize;
 use serde_json::Value;
-use tidelog_client::{
-    Admin, BindingEnd, ErrorKind, ExchangeBinding, QueueConfig, QueueDescription, QueueDetails, QueueUse,
-};
+use tidelog_client::admin::{BindingEnd, QueueConfig, QueueDescription, QueueDetails, QueueUse};
+use tidelog_client::{Admin, ErrorKind, ExchangeBinding};
 use tidelog_toolkit::exchanges::{binding_json, queue_use_json};
 use tidelog_toolkit::queue::json::ShownDescription;
 use tidelog_toolkit::settings::shown_value;

@@ -2,7 +2,9 @@
 
 use anyhow::Result;
 use clap::Args;
-use tidelog_client::{Admin, ErrorCode, RecordPosition, RecordState, RecordStatus};
+use tidelog_client::admin::{RecordState, RecordStatus};
+use tidelog_client::queue::RecordPosition;
+use tidelog_client::{Admin, ErrorCode};
 use tidelog_toolkit::amqp::{AmqpMessage, HISTORY};
 use tidelog_toolkit::position::Position;
 use tidelog_toolkit::queue::json::ShownStatus;

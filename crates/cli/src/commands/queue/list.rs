@@ -3,7 +3,8 @@
 use anyhow::Result;
 use clap::Args;
 use serde::Serialize;
-use tidelog_client::{Admin, QueueOverview};
+use tidelog_client::Admin;
+use tidelog_client::admin::QueueOverview;
 use tidelog_cluster::routing::Vhost;
 use tidelog_toolkit::queue::json::ShownQueue;
 

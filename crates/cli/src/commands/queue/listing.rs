@@ -2,7 +2,8 @@
 
 use anyhow::Result;
 use clap::Args;
-use tidelog_client::{Admin, RecordStatus};
+use tidelog_client::Admin;
+use tidelog_client::admin::RecordStatus;
 use tidelog_toolkit::queue::json::ShownStatus;
 
 use super::cells::content;

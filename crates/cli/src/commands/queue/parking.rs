@@ -2,7 +2,8 @@
 
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
-use tidelog_client::{Admin, DeadLetterRoute, ParkingQueue};
+use tidelog_client::Admin;
+use tidelog_client::admin::{DeadLetterRoute, ParkingQueue};
 use tidelog_cluster::queue::QueueSettings;
 use tidelog_types::{Printable, plural};
 

@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use clap::Args;
-use tidelog_client::PeekState;
+use tidelog_client::admin::PeekState;
 use tidelog_toolkit::queue::json::state_name;
 use tidelog_toolkit::queue::peek_state;
 

@@ -1,9 +1,9 @@
 //! Finds a queue's record by its message id.
 
 use anyhow::Result;
-use tidelog_client::{
-    Admin, OffsetAt, PartitionIndex, RecordPosition, TopicDescription, TopicName, TopicPartition,
-};
+use tidelog_client::admin::{PartitionIndex, TopicDescription, TopicName};
+use tidelog_client::queue::RecordPosition;
+use tidelog_client::{Admin, OffsetAt, TopicPartition};
 use tidelog_toolkit::amqp::AmqpMessage;
 use tidelog_toolkit::position::Position;
 use tidelog_types::{MESSAGE_ID_HEADER, ORIGINAL_MESSAGE_ID_HEADER, plural};

@@ -3,7 +3,7 @@
 use anyhow::Result;
 use clap::Args;
 use serde::Serialize;
-use tidelog_client::QueueChange;
+use tidelog_client::admin::QueueChange;
 use tidelog_cluster::queue::configs::{DEAD_LETTER_EXCHANGE, DEAD_LETTER_TOPIC};
 
 use super::name::QueueName;

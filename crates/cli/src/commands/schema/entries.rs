@@ -6,7 +6,7 @@ use std::collections::HashSet;
 use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use tidelog_client::{
+use tidelog_client::admin::{
     Compatibility, CompatibilityPolicy, SchemaFormat, SchemaGuid, SchemaId, SchemaMode, SchemaReference,
     SchemaVersion, Subject, SubjectVersion,
 };

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail};
-use tidelog_client::{NewSchema, SchemaFormat, SchemaReference, SchemaVersion};
+use tidelog_client::admin::{NewSchema, SchemaFormat, SchemaReference, SchemaVersion};
 use tidelog_schema::{needed_names, with_local_references};
 use tidelog_types::schema::{MAX_REFERENCES, MAX_SCHEMA_BYTES};
 

@@ -9,7 +9,7 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_client::{SchemaVersion, Subject};
+use tidelog_client::admin::{SchemaVersion, Subject};
 use tidelog_types::schema::RECOVERY_ID_JUMP;
 
 use super::entries::VersionEntry;
@@ -94,7 +94,7 @@ fn renumber(
 #[cfg(test)]
 mod tests {
     use serde_json::json;
-    use tidelog_client::SchemaReference;
+    use tidelog_client::admin::SchemaReference;
 
     use super::*;
 

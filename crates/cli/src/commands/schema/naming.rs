@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use tidelog_client::{Admin, Subject};
+use tidelog_client::Admin;
+use tidelog_client::admin::Subject;
 
 use crate::{report, suggest};
 

@@ -5,10 +5,10 @@ use std::path::PathBuf;
 use anyhow::{Context, Result};
 use clap::Args;
 use serde::Serialize;
-use tidelog_client::{
-    Admin, ErrorCode, KnownSchema, NewSchema, Registration, SchemaFormat, SchemaId, SchemaName,
-    SchemaReference, SchemaVersion,
+use tidelog_client::admin::{
+    KnownSchema, NewSchema, Registration, SchemaFormat, SchemaId, SchemaName, SchemaReference, SchemaVersion,
 };
+use tidelog_client::{Admin, ErrorCode};
 
 use super::CommonFlags;
 use super::files::{Finder, LATEST, SchemaFile, format_of};

@@ -7,7 +7,8 @@ use anyhow::{Context as _, Result, ensure};
 use reqwest::{Client, Url};
 use serde::de::IgnoredAny;
 use sha2::{Digest as _, Sha256};
-use tidelog_client::{Admin, NewSchema, SchemaFormat, SchemaId, SchemaVersion};
+use tidelog_client::Admin;
+use tidelog_client::admin::{NewSchema, SchemaFormat, SchemaId, SchemaVersion};
 use tidelog_types::schema::RECOVERY_ID_JUMP;
 
 use super::entries::{Entries, PAGE_SIZE};

@@ -3,7 +3,7 @@
 use anyhow::Result;
 use clap::Args;
 use serde_json::json;
-use tidelog_client::{Compatibility, CompatibilityPolicy, SchemaMode, SchemaSettings};
+use tidelog_client::admin::{Compatibility, CompatibilityPolicy, SchemaMode, SchemaSettings};
 
 use super::CommonFlags;
 use super::naming::warn_if_mistyped;

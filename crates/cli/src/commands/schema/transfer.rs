@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use clap::Args;
 use serde_json::{Value, json};
-use tidelog_client::{Admin, NewSchema, SchemaFilter, SchemaSettings, Subject, SubjectVersion};
+use tidelog_client::Admin;
+use tidelog_client::admin::{NewSchema, SchemaFilter, SchemaSettings, Subject, SubjectVersion};
 use tidelog_types::plural;
 
 use super::CommonFlags;

@@ -3,7 +3,7 @@
 use anyhow::Result;
 use clap::Args;
 use serde_json::json;
-use tidelog_client::{SchemaFilter, SchemaId, SchemaKey, SchemaName, SchemaVersion};
+use tidelog_client::admin::{SchemaFilter, SchemaId, SchemaKey, SchemaName, SchemaVersion};
 use tidelog_toolkit::schemas::{ShownSchema, ShownVersion};
 use tidelog_types::plural;
 

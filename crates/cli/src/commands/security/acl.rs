@@ -3,7 +3,7 @@
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use serde::Serialize;
-use tidelog_client::{AclHost, AclNames, AclOperation, AclResource, AclRule, UnknownOperation};
+use tidelog_client::admin::{AclHost, AclNames, AclOperation, AclResource, AclRule, UnknownOperation};
 use tidelog_types::{TopicName, UserName};
 
 use super::common::{CommonFlags, user_or_every};

@@ -3,7 +3,7 @@
 use anyhow::Result;
 use clap::Args;
 use serde::Serialize;
-use tidelog_client::{IssuedSecret, SecurityReceipt};
+use tidelog_client::admin::{IssuedSecret, SecurityReceipt};
 use tidelog_types::UserName;
 
 use crate::args::ConnectFlags;

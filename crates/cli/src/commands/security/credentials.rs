@@ -6,7 +6,7 @@ use anyhow::Result;
 use clap::{Args, Subcommand};
 use jiff::{Span, SpanRelativeTo};
 use serde::Serialize;
-use tidelog_client::TokenListing;
+use tidelog_client::admin::TokenListing;
 use tidelog_types::{AccessKeyId, UserName};
 
 use super::common::{CommonFlags, warn};

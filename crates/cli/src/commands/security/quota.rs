@@ -5,7 +5,7 @@ use bytesize::ByteSize;
 use clap::{ArgGroup, Args, Subcommand};
 use indicatif::BinaryBytes;
 use serde::Serialize;
-use tidelog_client::QuotaRate;
+use tidelog_client::admin::QuotaRate;
 use tidelog_toolkit::quotas;
 
 use super::common::{CommonFlags, EVERY_USER, user_or_every};

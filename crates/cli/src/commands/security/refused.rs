@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use anyhow::Result;
 use futures::StreamExt as _;
 use serde::Serialize;
-use tidelog_client::MissingRight;
+use tidelog_client::admin::MissingRight;
 use tidelog_types::UserName;
 use tidelog_types::shell::{ShellWord, is_plain};
 

@@ -5,7 +5,8 @@ use std::io::{self, IsTerminal, Read};
 use anyhow::{Context, Result};
 use clap::{Args, Subcommand};
 use serde::Serialize;
-use tidelog_client::{Admin, IssuedSecret, Password};
+use tidelog_client::Admin;
+use tidelog_client::admin::{IssuedSecret, Password};
 use tidelog_types::UserName;
 
 use super::common::{CommonFlags, warn};

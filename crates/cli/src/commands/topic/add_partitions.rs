@@ -3,7 +3,7 @@
 use anyhow::Result;
 use clap::Args;
 use serde::Serialize;
-use tidelog_client::NewPartitions;
+use tidelog_client::admin::NewPartitions;
 use tidelog_toolkit::reordering;
 
 use crate::args::ConnectFlags;

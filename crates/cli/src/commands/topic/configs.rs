@@ -1,7 +1,8 @@
 //! Parses topic configs with units, and finds configs that have no effect.
 
 use tidelog_broker_server::has_no_effect;
-use tidelog_client::{Admin, ConfigSource, TopicDescription};
+use tidelog_client::Admin;
+use tidelog_client::admin::{ConfigSource, TopicDescription};
 use tidelog_cluster::configs::bucket::needs_bucket;
 use tidelog_toolkit::units::without_unit;
 

@@ -3,7 +3,8 @@
 use anyhow::Result;
 use clap::Args;
 use serde::Serialize;
-use tidelog_client::{Admin, CreatedTopic, ErrorCode, NewTopic};
+use tidelog_client::admin::CreatedTopic;
+use tidelog_client::{Admin, ErrorCode, NewTopic};
 use tidelog_types::plural;
 
 use super::configs::{finds_bucket, name_and_value, no_effect_note, without_effect};

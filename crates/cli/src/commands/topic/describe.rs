@@ -6,7 +6,9 @@ use anyhow::Result;
 use clap::Args;
 use indicatif::BinaryBytes;
 use serde::Serialize;
-use tidelog_client::{ConfigSource, PartitionDescription, PartitionTiers, TopicConfig, TopicDescription};
+use tidelog_client::admin::{
+    ConfigSource, PartitionDescription, PartitionTiers, TopicConfig, TopicDescription,
+};
 use tidelog_toolkit::tiers::{ShownTiers, TierSizes};
 
 use super::configs::{finds_bucket, without_effect};
@@ -296,7 +298,7 @@ impl From<PartitionDescription> for ShownPartition {
 
 #[cfg(test)]
 mod tests {
-    use tidelog_client::TopicId;
+    use tidelog_client::admin::TopicId;
 
     use super::*;
 

@@ -7,7 +7,8 @@ use clap::Args;
 use futures::StreamExt;
 use indicatif::BinaryBytes;
 use serde::Serialize;
-use tidelog_client::{Admin, DeletedListing, TopicListing, TopicListings};
+use tidelog_client::Admin;
+use tidelog_client::admin::{DeletedListing, TopicListing, TopicListings};
 
 use super::moment;
 use super::retention::kept;

@@ -15,7 +15,7 @@ mod trim;
 
 use anyhow::Result;
 use clap::Subcommand;
-use tidelog_client::{TopicId, TopicKey};
+use tidelog_client::admin::{TopicId, TopicKey};
 use uuid::Uuid;
 
 use super::{Effect, run_interruptible};

@@ -3,7 +3,8 @@
 use anyhow::Result;
 use clap::Args;
 use serde::Serialize;
-use tidelog_client::{ErrorCode, PartitionMove};
+use tidelog_client::ErrorCode;
+use tidelog_client::admin::PartitionMove;
 use tidelog_types::plural;
 
 use crate::args::ConnectFlags;

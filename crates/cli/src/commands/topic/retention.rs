@@ -1,7 +1,7 @@
 //! Describes a topic's retention in words.
 
 use indicatif::BinaryBytes;
-use tidelog_client::TopicConfig;
+use tidelog_client::admin::TopicConfig;
 
 /// Units of time in milliseconds, longest first.
 const UNITS: [(&str, u64); 5] = [
@@ -58,7 +58,7 @@ fn time(ms: u64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use tidelog_client::ConfigSource;
+    use tidelog_client::admin::ConfigSource;
 
     use super::*;
 

@@ -7,7 +7,8 @@ use anyhow::Result;
 use clap::Args;
 use indicatif::BinaryBytes;
 use serde::Serialize;
-use tidelog_client::{Admin, OffsetAt, PartitionOffset, TopicDescription, TopicPartition};
+use tidelog_client::admin::{PartitionOffset, TopicDescription};
+use tidelog_client::{Admin, OffsetAt, TopicPartition};
 use tidelog_types::plural;
 
 use crate::args::{ConnectFlags, MOMENT_SYNTAX, looks_like_moment, moment};
@@ -273,7 +274,7 @@ fn columns(shown: &TrimOutput<'_>, dry_run: bool) -> Columns {
 mod tests {
     use std::assert_matches;
 
-    use tidelog_client::PartitionIndex;
+    use tidelog_client::admin::PartitionIndex;
 
     use super::*;
 

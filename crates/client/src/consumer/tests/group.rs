@@ -34,7 +34,7 @@ fn record(offset: u64) -> ConsumedRecord {
         timestamp_ms: 0,
         key: None,
         value: None,
-        headers: crate::Headers::default(),
+        headers: Headers::default(),
     }
 }
 

@@ -7,8 +7,9 @@ use tracing::subscriber::DefaultGuard;
 use tracing_subscriber::fmt::MakeWriter;
 
 use super::*;
+use crate::Record;
+use crate::producer::ProducerBuilder;
 use crate::testing::{FakeCluster, Leadership, batch};
-use crate::{ProducerBuilder, Record};
 
 /// An address without a listener.
 const NOWHERE: &str = "127.0.0.1:1";

@@ -3,7 +3,8 @@
 use std::collections::HashSet;
 
 use futures::future::join_all;
-use tidelog_client::{Admin, ErrorKind, QueueOverview, QueueSummary};
+use tidelog_client::admin::{QueueOverview, QueueSummary};
+use tidelog_client::{Admin, ErrorKind};
 use tidelog_toolkit::FindingKind;
 use tidelog_toolkit::units::rough_duration;
 use tidelog_toolkit::verdict::{HealthFinding, counted, queues};

@@ -6,7 +6,7 @@ use axum::Json;
 use axum::extract::State;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use tidelog_client::{QueueDeletion, QueueOverview, QueueSummary};
+use tidelog_client::admin::{QueueDeletion, QueueOverview, QueueSummary};
 use tidelog_toolkit::queue::QueueOptions;
 use tidelog_toolkit::queue::json::{ShownDescription, ShownQueue, ShownRates};
 

@@ -6,8 +6,9 @@ use crate::limits::work;
 use axum::body::Body;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
-use tidelog_client::EncodedRecord;
-use tidelog_client::{Error, ErrorCode, Header, QueueRecord};
+use tidelog_client::producer::EncodedRecord;
+use tidelog_client::queue::QueueRecord;
+use tidelog_client::{Error, ErrorCode, Header};
 use tidelog_fair::Lease;
 use tidelog_toolkit::schemas::JsonParts;
 
@@ -57,7 +58,10 @@ pub(super) async fn decode<R: EncodedRecord + Send + 'static>(
     records: Vec<R>,
 ) -> (Vec<(R, JsonParts)>, usize) {
     const MAX_JSON_BYTES: usize = 4 * 1024 * 1024;
-    let parts = [tidelog_client::RecordPart::Key, tidelog_client::RecordPart::Value];
+    let parts = [
+        tidelog_client::admin::RecordPart::Key,
+        tidelog_client::admin::RecordPart::Value,
+    ];
     if records
         .iter()
         .all(|record| parts.iter().all(|part| record.frame(*part).is_none()))

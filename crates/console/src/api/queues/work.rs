@@ -10,7 +10,7 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use tidelog_client::{Acknowledgement, Outcome, ReceiveOptions};
+use tidelog_client::queue::{Acknowledgement, Outcome, ReceiveOptions};
 use tidelog_fair::{Lease, Party};
 use tidelog_toolkit::queue::json::{ShownHindrance, ShownMessage};
 use tidelog_toolkit::units;

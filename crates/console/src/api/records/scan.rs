@@ -8,7 +8,8 @@ use std::ops::Range;
 
 use axum::http::StatusCode;
 use serde::Serialize;
-use tidelog_client::{ErrorCode, OffsetAt, PartitionDescription, TopicDescription};
+use tidelog_client::admin::{PartitionDescription, TopicDescription};
+use tidelog_client::{ErrorCode, OffsetAt};
 use tidelog_toolkit::position::Position;
 
 use super::parameters::{Parameters, Start};

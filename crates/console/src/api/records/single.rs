@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use axum::body::Body;
 use bytes::Bytes;
-use tidelog_client::{ConsumedRecord, StoredBatch, TopicDescription};
+use tidelog_client::ConsumedRecord;
+use tidelog_client::admin::{StoredBatch, TopicDescription};
 use tidelog_fair::Lease;
 use tokio::time::Instant;
 

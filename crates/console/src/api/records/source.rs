@@ -4,10 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidelog_client::{
-    Admin, Excerpt, OffsetAt, PartitionIndex, StoredBatch, TopicDescription, TopicId, TopicName,
-    TopicPartition,
-};
+use tidelog_client::admin::{Excerpt, PartitionIndex, StoredBatch, TopicDescription, TopicId, TopicName};
+use tidelog_client::{Admin, OffsetAt, TopicPartition};
 use tidelog_fair::{Lease, Pool};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;

@@ -7,7 +7,8 @@ use anyhow::Result;
 use bytes::Bytes;
 use clap::Args;
 use futures::future::try_join_all;
-use tidelog_client::{Client, DeliveryFuture, Producer, Record};
+use tidelog_client::producer::DeliveryFuture;
+use tidelog_client::{Client, Producer, Record};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 

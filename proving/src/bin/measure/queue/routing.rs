@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use clap::{Args, value_parser};
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
-use tidelog_client::{Client, NewQueue, NewTopic, ReceiveOptions, Record};
+use tidelog_client::queue::ReceiveOptions;
+use tidelog_client::{Client, NewQueue, NewTopic, Record};
 use tidelog_tests::cluster::Cluster;
 
 use super::load::{BROKERS, TIMEOUT};

@@ -4,7 +4,8 @@
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use tidelog_client::{Client, ConfigChange, NewTopic};
+use tidelog_client::admin::ConfigChange;
+use tidelog_client::{Client, NewTopic};
 use tidelog_tests::cluster::Cluster;
 use tokio::task::block_in_place;
 use tokio::time::interval;

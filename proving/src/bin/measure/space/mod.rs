@@ -21,7 +21,8 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use tidelog_client::{Client, DeliveryFuture, Producer, Record};
+use tidelog_client::producer::DeliveryFuture;
+use tidelog_client::{Client, Producer, Record};
 use tidelog_tests::cluster::{Broker, Cluster, READY, http_get};
 use tidelog_tests::wait;
 

@@ -4,7 +4,8 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use tidelog_client::{Client, NewTopic, PartitionMove};
+use tidelog_client::admin::PartitionMove;
+use tidelog_client::{Client, NewTopic};
 use tidelog_tests::cluster::Cluster;
 use tidelog_tests::wait;
 

@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use futures::stream::{StreamExt, TryStreamExt, iter};
-use tidelog_client::{Client, ConfigChange, NewTopic, OffsetReset, Record};
+use tidelog_client::admin::ConfigChange;
+use tidelog_client::{Client, NewTopic, OffsetReset, Record};
 use tidelog_tests::cluster::{Broker, Cluster};
 use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;

@@ -4,7 +4,8 @@ use std::pin::pin;
 
 use anyhow::{Context, Result};
 use futures::{StreamExt as _, stream};
-use tidelog_client::{Admin, Error, ErrorCode, Password};
+use tidelog_client::admin::Password;
+use tidelog_client::{Admin, Error, ErrorCode};
 
 use super::plan::{Plan, Secret, Step, Subject, Work};
 use crate::{output, report, waiting};

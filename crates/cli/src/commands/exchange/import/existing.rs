@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use anyhow::Result;
-use tidelog_client::{Admin, Argument, BindingEnd, ErrorCode, ExchangeBinding, QueueDeclaration};
+use tidelog_client::admin::{Argument, BindingEnd};
+use tidelog_client::{Admin, ErrorCode, ExchangeBinding, QueueDeclaration};
 use tidelog_cluster::routing::Vhost;
 use tidelog_toolkit::exchanges::arguments_text;
 use tidelog_types::setting::queue::QUEUE_TYPE;

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use tidelog_client::{AclNames, AclOperation, AclResource, AclRule};
+use tidelog_client::admin::{AclNames, AclOperation, AclResource, AclRule};
 use tidelog_cluster::routing::{NamePattern, Vhost, topic_of};
 
 use super::expression::{Pattern, patterns};

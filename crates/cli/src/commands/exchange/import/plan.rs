@@ -5,7 +5,8 @@ use std::fmt;
 
 use anyhow::Result;
 use serde::Serialize;
-use tidelog_client::{AclRule, Admin, Exchange, ExchangeBinding, Policy, QueueDeclaration};
+use tidelog_client::admin::{AclRule, Policy};
+use tidelog_client::{Admin, Exchange, ExchangeBinding, QueueDeclaration};
 use tidelog_cluster::level::SIXTH;
 use tidelog_cluster::routing::Vhost;
 

@@ -4,7 +4,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidelog_client::Policy;
+use tidelog_client::admin::Policy;
 use tidelog_cluster::routing::{self, PolicyId, Vhost};
 use tidelog_toolkit::exchanges::{arguments_from_json, arguments_text};
 use tidelog_types::{ErrorCode, Refusal, plural};

@@ -1,7 +1,7 @@
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
-use tidelog_client::{Argument, Policy};
+use tidelog_client::admin::{Argument, Policy};
 
 use super::plan::{Secret, Work};
 use super::*;

@@ -63,7 +63,7 @@ impl Scope {
 
 #[cfg(test)]
 mod tests {
-    use tidelog_client::PartitionIndex;
+    use tidelog_client::admin::PartitionIndex;
 
     use super::*;
 

@@ -3,7 +3,7 @@
 use tidelog_proto::v1::OffsetToCommit;
 
 use super::*;
-use crate::OffsetAndMetadata;
+use crate::consumer::OffsetAndMetadata;
 use crate::testing::partition;
 
 #[tokio::test]

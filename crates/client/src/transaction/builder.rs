@@ -71,7 +71,7 @@ impl TransactionsBuilder {
     }
 
     /// Sets the maximum size of a record, as
-    /// [`ProducerBuilder::max_request_size`](crate::ProducerBuilder::max_request_size) does.
+    /// [`max_request_size`](crate::producer::ProducerBuilder::max_request_size) does.
     #[must_use]
     pub fn max_request_size(mut self, bytes: usize) -> Self {
         self.settings.max_request_size = bytes;

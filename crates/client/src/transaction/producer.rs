@@ -15,7 +15,7 @@ use crate::record::Record;
 /// Sends transactions, one after another. Created by [`Client::transactions`].
 ///
 /// Committed readers get all records of a transaction, in all its partitions, or none. With a
-/// [consumer](crate::TransactionsBuilder::consumer), the group's offsets are part of it, so each
+/// [consumer](super::TransactionsBuilder::consumer), the group's offsets are part of it, so each
 /// input is processed exactly once.
 ///
 /// ```no_run
@@ -190,7 +190,7 @@ impl Transaction<'_> {
     }
 
     /// Adds a record, and waits until it is stored. Committed readers get it only after the commit.
-    pub async fn send(&mut self, record: Record) -> Result<crate::RecordMetadata> {
+    pub async fn send(&mut self, record: Record) -> Result<crate::record::RecordMetadata> {
         self.enqueue(record).await?.await
     }
 
