@@ -1,7 +1,7 @@
-//! The README's program. It sends an order to the compose cluster, and then reads orders as a
+//! The README's program. It sends an order to the compose cluster, and then handles orders as a
 //! member of a group. Each further instance takes a share of the partitions.
 
-use tidelog_client::{Client, Record, Result};
+use tidelog_client::{Client, Delivery, Record, Result, handler::stop_signal};
 
 #[tokio::main]
 async fn main() -> Result<()> {
@@ -11,11 +11,11 @@ async fn main() -> Result<()> {
     let order = Record::to("orders").key("ada").value("order paid");
     producer.send(order).await?;
 
-    let group = client.group("shipping").topics(["orders"]);
-    let mut member = group.enable_auto_commit(true).build().await?;
-    loop {
-        let record = member.recv().await?;
-        println!("partition {}: {:?}", record.partition, record.value);
-        member.mark(&record); // Only marked records are committed.
-    }
+    let ship = async |order: Delivery| {
+        println!("partition {}: {:?}", order.partition, order.value);
+        Ok(()) // After an error or a crash, the order comes again.
+    };
+    // 64 orders run at once, and those of one key in order.
+    let shipping = client.group("shipping").topics(["orders"]).concurrency(64);
+    shipping.run(stop_signal(), ship).await
 }

@@ -7,6 +7,7 @@ use tidelog_record::{HeaderView, Headers};
 use tidelog_types::{MESSAGE_ID_HEADER, PartitionIndex, TopicId, TopicName, TopicPartition};
 
 use crate::error::Result;
+use crate::grant::Ticket;
 
 /// A key, a value or a header's value. An owned buffer is moved, and a borrowed one is copied.
 pub trait IntoBytes {
@@ -270,6 +271,7 @@ pub struct ConsumedRecord {
     pub value: Option<Bytes>,
     /// The headers, in their stored order.
     pub headers: Headers,
+    pub(crate) ticket: Ticket,
 }
 
 impl ConsumedRecord {
@@ -294,7 +296,14 @@ impl ConsumedRecord {
             headers: record.stored_headers(),
             key: record.key,
             value: record.value,
+            ticket: Ticket::default(),
         })
+    }
+
+    /// Returns false once its consumer has lost the partition, or a failed transaction has rewound
+    /// it. The record is then delivered again, here or elsewhere, so drop it.
+    pub fn is_current(&self) -> bool {
+        self.ticket.is_current()
     }
 
     /// Returns the value of the last header with this key, unless that is missing or null.

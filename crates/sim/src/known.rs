@@ -157,7 +157,7 @@ pub const KNOWN: [(Mutant, u64, FailureKind); 140] = [
     (Mutant::IgnoreTurns, 3000000023, By(Invariant::G15)),
     (Mutant::ForgetAssigner, 3000000013, By(Invariant::G15)),
     (Mutant::LeaveBeginningUnseen, 3000000005, By(Invariant::G15)),
-    (Mutant::KeepStalePosition, 3000000005, By(Invariant::G15)),
+    (Mutant::KeepStalePosition, 3000000566, By(Invariant::G15)),
 ];
 
 /// Mutants that random simulation runs do not catch. Each is listed with the kind of test that

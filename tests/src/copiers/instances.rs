@@ -191,6 +191,7 @@ async fn copy(client: Client, output: String, id: String) -> tidelog_client::Res
         let aborts = rand::random_ratio(1, 5);
         let copying = async {
             let mut transaction = copier.begin().await?;
+            transaction.covers_all(&records);
             if aborts {
                 for partition in 0..PARTITIONS {
                     transaction

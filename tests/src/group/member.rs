@@ -7,9 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use parking_lot::Mutex;
-use tidelog_client::{
-    Client, Committer, Consumer, HookFuture, OffsetReset, RebalanceListener, TopicPartition,
-};
+use tidelog_client::{Client, Committer, Consumer, OffsetReset, RebalanceListener, TopicPartition};
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::event_log::{EventLog, MemberEvent, now_us};
@@ -142,34 +140,30 @@ fn numbers(partitions: &[TopicPartition]) -> Vec<u32> {
 }
 
 impl RebalanceListener for Hooks {
-    fn assigned<'a>(&'a self, partitions: &'a [TopicPartition]) -> HookFuture<'a> {
+    async fn assigned(&self, partitions: &[TopicPartition]) {
         let mut positions = self.positions.lock();
         positions.extend(partitions.iter().map(|partition| (partition.clone(), 0)));
         drop(positions);
         self.diary.note(MemberEvent::Assigned(numbers(partitions)));
-        Box::pin(std::future::ready(()))
     }
 
-    fn revoked<'a>(&'a self, partitions: &'a [TopicPartition], committer: &'a Committer) -> HookFuture<'a> {
-        Box::pin(async move {
-            let offsets = processed(&self.positions.lock(), |partition| partitions.contains(partition));
-            if !offsets.is_empty() {
-                let asked_us = now_us();
-                let result = committer.commit_offsets(offsets.clone()).await;
-                note(&self.diary, asked_us, offsets, result);
-            }
-            self.positions
-                .lock()
-                .retain(|partition, _| !partitions.contains(partition));
-            self.diary.note(MemberEvent::Revoked(numbers(partitions)));
-        })
+    async fn revoked(&self, partitions: &[TopicPartition], committer: &Committer) {
+        let offsets = processed(&self.positions.lock(), |partition| partitions.contains(partition));
+        if !offsets.is_empty() {
+            let asked_us = now_us();
+            let result = committer.commit_offsets(offsets.clone()).await;
+            note(&self.diary, asked_us, offsets, result);
+        }
+        self.positions
+            .lock()
+            .retain(|partition, _| !partitions.contains(partition));
+        self.diary.note(MemberEvent::Revoked(numbers(partitions)));
     }
 
-    fn lost<'a>(&'a self, partitions: &'a [TopicPartition]) -> HookFuture<'a> {
+    async fn lost(&self, partitions: &[TopicPartition]) {
         self.positions
             .lock()
             .retain(|partition, _| !partitions.contains(partition));
         self.diary.note(MemberEvent::Lost(numbers(partitions)));
-        Box::pin(std::future::ready(()))
     }
 }

@@ -11,6 +11,7 @@ mod compaction;
 mod dead_letters;
 mod exchanges;
 mod groups;
+mod handlers;
 mod holds;
 mod http;
 mod imported_logins;

@@ -210,6 +210,7 @@ impl Iterator for OpenBatch {
                 key: record.key,
                 value: record.value,
                 headers: record.headers,
+                ticket: crate::grant::Ticket::default(),
             }),
             Err(cause) => Err(origin.damaged(cause)),
         })

@@ -125,7 +125,7 @@ fn calls_fail_as_closed_after_the_runtime_has_ended() {
 async fn hooks_run_on_the_runtime_of_the_caller() {
     struct Threads(tokio::sync::mpsc::UnboundedSender<std::thread::ThreadId>);
     impl crate::RebalanceListener for Threads {
-        fn assigned<'a>(&'a self, _: &'a [TopicPartition]) -> crate::HookFuture<'a> {
+        async fn assigned(&self, _: &[TopicPartition]) {
             Box::pin(async { self.0.send(std::thread::current().id()).unwrap() })
         }
     }

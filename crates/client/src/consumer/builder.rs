@@ -15,13 +15,16 @@ use tokio_util::sync::CancellationToken;
 
 use super::committer::Committer;
 use super::fetcher::Fetcher;
-use super::listener::{NoListener, RebalanceListener};
+use super::listener::{Hooks, NoListener, RebalanceListener};
 use super::membership::{Directive, Membership, Reconciler, Session};
 use super::options::{FetchOptions, OffsetReset, StartAt, fetch_setters};
 use super::shared::Shared;
+use super::slots::CommitMetadata;
+use super::store::{Assigned, Store};
 use super::{Consumer, Member, added};
 use crate::client::Client;
 use crate::error::{Error, ErrorKind, Result};
+use crate::failure::Failure;
 use crate::metadata::no_such_partition;
 use crate::wire::session::{AssignedPartition, Subscription};
 
@@ -39,7 +42,10 @@ impl Client {
             instance_id: None,
             max_poll_interval: Duration::from_mins(5),
             auto_commit: None,
+            handover_timeout: Duration::MAX,
             listener: Arc::new(NoListener),
+            store: None,
+            keeps_ranges: false,
             fetch: FetchOptions {
                 auto_offset_reset: OffsetReset::Earliest,
                 ..FetchOptions::default()
@@ -76,13 +82,17 @@ impl Client {
 /// ```
 #[derive(Debug, Clone)]
 pub struct GroupConsumerBuilder {
-    client: Client,
-    group: String,
-    subscription: Subscription,
+    pub(crate) client: Client,
+    pub(crate) group: String,
+    pub(crate) subscription: Subscription,
     instance_id: Option<String>,
     max_poll_interval: Duration,
-    auto_commit: Option<Duration>,
-    listener: Arc<dyn RebalanceListener>,
+    handover_timeout: Duration,
+    pub(crate) auto_commit: Option<Duration>,
+    listener: Arc<dyn Hooks>,
+    pub(crate) store: Option<Store>,
+    /// True if commits list the finished records beyond their offset, and those are skipped.
+    pub(crate) keeps_ranges: bool,
     fetch: FetchOptions,
 }
 
@@ -128,6 +138,38 @@ impl GroupConsumerBuilder {
         self
     }
 
+    /// Shortens the time for which a rebalance waits for a record that the application holds. It is
+    /// nine tenths of [`max_poll_interval`](Self::max_poll_interval) by default. Afterwards, the
+    /// partition's next owner may process that record at the same time.
+    #[must_use]
+    pub fn handover_timeout(mut self, timeout: Duration) -> Self {
+        self.handover_timeout = timeout;
+        self
+    }
+
+    /// Starts each assigned partition at the offset that a function returns, such as one from your
+    /// database. `None` means the start of the log. If the function fails, it is retried, and only
+    /// that partition waits. Marked records are still committed, so that the group's lag is right.
+    ///
+    /// ```no_run
+    /// # use tidelog_client::consumer::Assigned;
+    /// # async fn next_offset(_: &Assigned) -> std::io::Result<Option<u64>> { Ok(None) }
+    /// # fn example(client: tidelog_client::Client) {
+    /// let group = client.group("ledger").topics(["orders"]);
+    /// let group = group.offsets_from(async move |at: Assigned| Ok(next_offset(&at).await?));
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn offsets_from<F, R>(mut self, next_offset: F) -> Self
+    where
+        F: FnOnce(Assigned) -> R + Clone + Send + 'static,
+        R: Future<Output = Result<Option<u64>, Failure>> + Send + 'static,
+    {
+        self.store = Some(Store::new(next_offset));
+        self.auto_commit.get_or_insert(Duration::from_secs(1));
+        self
+    }
+
     /// Enables a commit of the marked records every five seconds; off by default. Only marked
     /// records are ever committed. Even with auto-commit off, they are committed when their
     /// partition is revoked.
@@ -166,6 +208,11 @@ impl GroupConsumerBuilder {
         let starts_at_end = self.fetch.auto_offset_reset == OffsetReset::Latest;
         let older_topics = existing_topics(&self.client, self.subscription.clone());
         let shared = Arc::new(Shared::new(self.fetch, member_id).with_poll_interval(self.max_poll_interval));
+        shared.with_slots(|slots| match self.store {
+            Some(_) => (slots.metadata, slots.commits) = (CommitMetadata::FromStore, true),
+            None if self.keeps_ranges => slots.metadata = CommitMetadata::Ranges,
+            None => {}
+        });
         let committer = Committer::new(self.client.clone(), &self.group, Arc::clone(&shared));
         let (directives, directive_rx) = watch::channel(Directive::default());
         let (commands, command_rx) = mpsc::unbounded_channel();
@@ -192,6 +239,10 @@ impl GroupConsumerBuilder {
             shared: Arc::clone(&shared),
             committer: committer.clone(),
             listener: self.listener,
+            store: self.store,
+            lookups: JoinSet::new(),
+            // The coordinator removes a member that has not released a partition within its interval.
+            handover_timeout: self.handover_timeout.min(self.max_poll_interval / 10 * 9),
             directives: directive_rx,
             commands,
             closing: closed,
@@ -226,7 +277,7 @@ impl GroupConsumerBuilder {
         tokio::try_join!(wait_until_joined(&shared, BUILD_TIMEOUT), note_topics)?;
         Ok(Consumer {
             client: self.client.clone(),
-            _tasks: tasks.set,
+            tasks: Arc::new(tasks.set.into()),
             shared,
             member: Some(Member {
                 committer,
@@ -399,7 +450,7 @@ impl AssignedConsumerBuilder {
         }
         Ok(Consumer {
             client: self.client,
-            _tasks: tasks.set,
+            tasks: Arc::new(tasks.set.into()),
             shared,
             member: None,
         })

@@ -121,7 +121,7 @@ impl Committer {
     }
 
     fn check_not_transactional(&self) -> Result<()> {
-        if self.shared.with_slots(|slots| slots.orphans.is_none()) {
+        if self.shared.with_slots(|slots| !slots.is_transactional) {
             return Ok(());
         }
         Err(Error::invalid(format!(
@@ -187,21 +187,21 @@ impl Committer {
         // Skip partitions that this member has just lost. They belong to another member now, and
         // the application is about to be notified of the loss.
         let incarnation = self.shared.identity().incarnation;
-        let marked = self.shared.with_slots(|slots| {
-            let mut marked = choose(slots);
-            marked.retain(|(id, ..)| slots.is_of_incarnation(*id, incarnation));
-            marked
+        let wanted = self.shared.with_slots(|slots| {
+            let marked = choose(slots).into_iter();
+            let marked = marked.filter(|(id, ..)| slots.is_of_incarnation(*id, incarnation));
+            let wanted = marked.map(|(slot, read, committable)| PendingCommit {
+                slot,
+                partition: read.partition,
+                topic_id: read.topic_id,
+                offset: committable.offset,
+                leader_epoch: committable.leader_epoch,
+                metadata: slots.metadata_at(&slots.by_id[&slot], committable.offset),
+                is_explicit: false,
+            });
+            wanted.collect()
         });
-        let wanted = marked.into_iter().map(|(slot, read, committable)| PendingCommit {
-            slot,
-            partition: read.partition,
-            topic_id: read.topic_id,
-            offset: committable.offset,
-            leader_epoch: committable.leader_epoch,
-            metadata: String::new(),
-            is_explicit: false,
-        });
-        self.commit_all(turn, wanted.collect()).await.map(drop)
+        self.commit_all(turn, wanted).await.map(drop)
     }
 
     /// Goes on if the caller leaves. Otherwise its request could overwrite the next turn's.
@@ -310,6 +310,7 @@ impl Committer {
                     }
                     if let Some(slot) = slots.by_id.get_mut(&one.slot) {
                         slot.marks.committed(one.offset);
+                        slot.committed_metadata.clone_from(&one.metadata);
                     }
                     false
                 }

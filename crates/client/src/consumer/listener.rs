@@ -7,11 +7,8 @@ use tidelog_types::TopicPartition;
 
 use super::committer::Committer;
 
-/// The future that a hook returns: `Box::pin(async move { … })`.
+/// A boxed future, which a hook may return in place of being an `async fn`.
 pub type HookFuture<'a> = Pin<Box<dyn Future<Output = ()> + Send + 'a>>;
-
-/// The future of [`RebalanceListener::start_offsets`].
-pub type OffsetsFuture<'a> = Pin<Box<dyn Future<Output = Vec<(TopicPartition, u64)>> + Send + 'a>>;
 
 /// Hooks that run when partitions are assigned, revoked or lost. Every method is optional.
 ///
@@ -21,50 +18,45 @@ pub type OffsetsFuture<'a> = Pin<Box<dyn Future<Output = Vec<(TopicPartition, u6
 /// partition is later either `revoked` or `lost`, exactly once.
 ///
 /// ```no_run
-/// use tidelog_client::{Committer, HookFuture, RebalanceListener, TopicPartition};
+/// use tidelog_client::{Committer, RebalanceListener, TopicPartition};
 ///
 /// struct Cache;
 ///
 /// impl RebalanceListener for Cache {
-///     fn revoked<'a>(&'a self, partitions: &'a [TopicPartition], committer: &'a Committer) -> HookFuture<'a> {
-///         Box::pin(async move {
-///             // Flush the cache for these partitions, then commit.
-///             if let Err(error) = committer.commit().await {
-///                 eprintln!("{partitions:?} will be read again from the last commit: {error}");
-///             }
-///         })
+///     async fn revoked(&self, partitions: &[TopicPartition], committer: &Committer) {
+///         // Flush the cache for these partitions, then commit.
+///         if let Err(error) = committer.commit().await {
+///             eprintln!("{partitions:?} will be read again from the last commit: {error}");
+///         }
 ///     }
 /// }
 /// ```
 pub trait RebalanceListener: Send + Sync + 'static {
     /// Called when partitions have been assigned. None of their records is delivered until this
     /// returns.
-    fn assigned<'a>(&'a self, partitions: &'a [TopicPartition]) -> HookFuture<'a> {
+    fn assigned<'a>(&'a self, partitions: &'a [TopicPartition]) -> impl Future<Output = ()> + Send {
         let _ = partitions;
-        Box::pin(std::future::ready(()))
-    }
-
-    /// Called after [`assigned`](Self::assigned). Returns offsets at which some of these partitions
-    /// start in place of the group's, such as offsets from your own database.
-    fn start_offsets<'a>(&'a self, partitions: &'a [TopicPartition]) -> OffsetsFuture<'a> {
-        let _ = partitions;
-        Box::pin(std::future::ready(Vec::new()))
+        std::future::ready(())
     }
 
     /// Called before partitions are given up. The member owns them until this returns, so it can
     /// still commit. No more of their records are delivered. Marked records are always committed
     /// after this returns.
-    fn revoked<'a>(&'a self, partitions: &'a [TopicPartition], committer: &'a Committer) -> HookFuture<'a> {
+    fn revoked<'a>(
+        &'a self,
+        partitions: &'a [TopicPartition],
+        committer: &'a Committer,
+    ) -> impl Future<Output = ()> + Send {
         let _ = (partitions, committer);
-        Box::pin(std::future::ready(()))
+        std::future::ready(())
     }
 
     /// Called when partitions were lost because the member's session expired or it was fenced. They
     /// may already have another owner, so nothing can be committed for them. Their next owner reads
     /// the uncommitted records again.
-    fn lost<'a>(&'a self, partitions: &'a [TopicPartition]) -> HookFuture<'a> {
+    fn lost<'a>(&'a self, partitions: &'a [TopicPartition]) -> impl Future<Output = ()> + Send {
         let _ = partitions;
-        Box::pin(std::future::ready(()))
+        std::future::ready(())
     }
 }
 
@@ -73,7 +65,28 @@ pub(super) struct NoListener;
 
 impl RebalanceListener for NoListener {}
 
-impl fmt::Debug for dyn RebalanceListener {
+/// A listener of any type.
+pub(crate) trait Hooks: Send + Sync {
+    fn assigned<'a>(&'a self, partitions: &'a [TopicPartition]) -> HookFuture<'a>;
+    fn revoked<'a>(&'a self, partitions: &'a [TopicPartition], committer: &'a Committer) -> HookFuture<'a>;
+    fn lost<'a>(&'a self, partitions: &'a [TopicPartition]) -> HookFuture<'a>;
+}
+
+impl<L: RebalanceListener> Hooks for L {
+    fn assigned<'a>(&'a self, partitions: &'a [TopicPartition]) -> HookFuture<'a> {
+        Box::pin(RebalanceListener::assigned(self, partitions))
+    }
+
+    fn revoked<'a>(&'a self, partitions: &'a [TopicPartition], committer: &'a Committer) -> HookFuture<'a> {
+        Box::pin(RebalanceListener::revoked(self, partitions, committer))
+    }
+
+    fn lost<'a>(&'a self, partitions: &'a [TopicPartition]) -> HookFuture<'a> {
+        Box::pin(RebalanceListener::lost(self, partitions))
+    }
+}
+
+impl fmt::Debug for dyn Hooks {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("RebalanceListener")
     }

@@ -4,12 +4,13 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidelog_member::ranges;
 use tidelog_types::{ErrorCode, Isolation, LeaderEpoch, Offset};
 use tokio::time::Instant;
 
 use super::shared::Identity;
-use super::slot::{Lookup, Start};
-use super::slots::{SlotId, Slots};
+use super::slot::{Lookup, Slot, Start};
+use super::slots::{CommitMetadata, SlotId, Slots};
 use crate::client::Inner;
 use crate::error::{Error, Result};
 use crate::leaders::request_once;
@@ -39,6 +40,8 @@ pub(super) struct LookupResult {
 /// The start position that a lookup found.
 enum StartPosition {
     At(Offset, Option<LeaderEpoch>),
+    /// The group's offset, with its metadata.
+    Committed(Offset, Option<LeaderEpoch>, String),
     /// The group has no committed offset, so `auto_offset_reset` applies.
     ByResetPolicy,
     /// The group has no committed offset, and the partition was added after the group was created,
@@ -120,7 +123,12 @@ pub(super) async fn look_up_committed(
                 let epoch = committed.leader_epoch.map(LeaderEpoch);
                 (
                     committed.partition,
-                    (committed.topic_id, Offset(committed.offset), epoch),
+                    (
+                        committed.topic_id,
+                        Offset(committed.offset),
+                        epoch,
+                        committed.metadata,
+                    ),
                 )
             });
             (known.collect::<HashMap<_, _>>(), from_log_start)
@@ -133,7 +141,9 @@ pub(super) async fn look_up_committed(
                     .get(&target.read.partition)
                     .filter(|(id, ..)| id.is_none_or(|id| id == target.read.topic_id));
                 Ok(match committed {
-                    Some((_, offset, epoch)) => StartPosition::At(*offset, *epoch),
+                    Some((_, offset, epoch, metadata)) => {
+                        StartPosition::Committed(*offset, *epoch, metadata.clone())
+                    }
                     None if from_log_start.contains(&target.read.partition) => StartPosition::AtLogStart,
                     None => StartPosition::ByResetPolicy,
                 })
@@ -164,6 +174,18 @@ impl LookupResult {
         match outcome {
             Ok(StartPosition::At(offset, epoch)) => {
                 slots.on_lookup_result(target.slot, target.lookup, offset, epoch);
+            }
+            Ok(StartPosition::Committed(offset, epoch, metadata)) => {
+                let is_awaited = |slot: &Slot| slot.start == Start::InFlight(target.lookup);
+                let inherits = slots.metadata == CommitMetadata::Ranges
+                    && slots.by_id.get(&target.slot).is_some_and(is_awaited);
+                slots.on_lookup_result(target.slot, target.lookup, offset, epoch);
+                if inherits {
+                    slots.with(target.slot, |slot| {
+                        slot.marks.inherit(ranges::decode(offset, &metadata));
+                        slot.committed_metadata = ranges::encode(offset, slot.marks.ahead());
+                    });
+                }
             }
             Ok(StartPosition::AtLogStart) => {
                 slots.with(target.slot, |slot| {

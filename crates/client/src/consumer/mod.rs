@@ -11,7 +11,8 @@
 //! | `added` | the task that finds added partitions without a group |
 //! | `membership` | the tasks that keep a member in its group |
 //! | `committer`, `offset`, `listener` | commits and hooks |
-//! | `source` | offsets that transactions commit |
+//! | `source`, `store` | offsets that transactions commit, and those in the application's database |
+//! | `stream`, `feed` | records as a stream, and for handlers |
 
 mod added;
 mod broker_stream;
@@ -19,6 +20,7 @@ mod buffer;
 mod builder;
 mod committer;
 mod errors;
+mod feed;
 mod fetcher;
 mod kept;
 mod listener;
@@ -31,15 +33,18 @@ mod shared;
 mod slot;
 mod slots;
 mod source;
+mod store;
+mod stream;
 #[cfg(test)]
 mod tests;
 mod throttled_error;
 
 use std::collections::BTreeMap;
+use std::mem::DropGuard;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::Stream;
+use parking_lot::Mutex;
 use tidelog_types::TopicPartition;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
@@ -51,18 +56,24 @@ use crate::client::Client;
 use crate::error::{Error, ErrorKind, Result};
 use crate::leaders;
 use crate::offsets::OffsetAt;
+use crate::queue_types::Hindrance;
 use crate::record::ConsumedRecord;
 use crate::wire::log::{FindOffset, PartitionQuery};
 use crate::wire::session::AssignedPartition;
 
 pub use builder::{AssignedConsumerBuilder, GroupConsumerBuilder};
 pub use committer::Committer;
-pub use listener::{HookFuture, OffsetsFuture, RebalanceListener};
+pub use listener::{HookFuture, RebalanceListener};
 pub use offset::OffsetAndMetadata;
 pub use options::{OffsetReset, StartAt};
 pub use tidelog_record::{HeaderIter, HeaderView, Headers};
 
+pub use store::Assigned;
+pub use stream::RecordStream;
+
+pub(crate) use feed::{Feed, Status};
 use shared::Shared;
+pub(crate) use slots::{SlotId, decoded_bytes};
 pub(crate) use source::{Positions, Source};
 
 /// End offsets by partition. Each is the offset after the last record.
@@ -107,8 +118,8 @@ const END_OFFSETS_TIMEOUT: Duration = Duration::from_secs(30);
 pub struct Consumer {
     client: Client,
     shared: Arc<Shared>,
-    /// The background tasks. Dropping the consumer aborts them.
-    _tasks: JoinSet<()>,
+    /// The background tasks. Dropping the consumer and its streams aborts them.
+    tasks: Arc<Mutex<JoinSet<()>>>,
     member: Option<Member>,
 }
 
@@ -142,22 +153,14 @@ impl Consumer {
     ///
     /// Cancel-safe: dropping the future loses no record.
     pub async fn recv(&mut self) -> Result<ConsumedRecord> {
-        // Without end offsets, `next` never returns `None`.
-        self.shared.next(None).await?.ok_or_else(|| {
-            Error::new(
-                ErrorKind::Closed,
-                "the consumer stopped unexpectedly; create a new consumer, and please report this bug",
-            )
-        })
+        self.shared.recv(true).await
     }
 
     /// Waits for the next record like [`recv`](Self::recv), and adds those that have already been
     /// fetched, until there are `limit` records or 4 MiB. That costs less for each record. A limit
     /// of 0 counts as 1. Cancel-safe.
     ///
-    /// A rebalance waits 3 s for delivered records to be marked. Choose a limit that is finished
-    /// sooner, or wait in [`RebalanceListener::revoked`]. Otherwise the partition's next owner
-    /// processes the rest at the same time.
+    /// A rebalance waits until these records are marked, or until the next poll.
     ///
     /// ```no_run
     /// # async fn example(mut consumer: tidelog_client::Consumer) -> tidelog_client::Result<()> {
@@ -169,14 +172,14 @@ impl Consumer {
     /// # }
     /// ```
     pub async fn recv_many(&mut self, limit: usize) -> Result<Vec<ConsumedRecord>> {
-        let first = self.recv().await?;
+        let first = self.shared.recv(false).await?;
         Ok(self.shared.with_more(first, None, limit))
     }
 
     /// Like [`recv_many`](Self::recv_many), with the end offsets of
     /// [`recv_until`](Self::recv_until). Returns no records once they are reached.
     pub async fn recv_many_until(&mut self, ends: &Ends, limit: usize) -> Result<Vec<ConsumedRecord>> {
-        let first = self.recv_until(ends).await?;
+        let first = self.shared.next(Some(ends), false).await?;
         Ok(first.map_or_else(Vec::new, |first| self.shared.with_more(first, Some(ends), limit)))
     }
 
@@ -196,40 +199,44 @@ impl Consumer {
     /// # }
     /// ```
     pub async fn recv_until(&mut self, ends: &Ends) -> Result<Option<ConsumedRecord>> {
-        self.shared.next(Some(ends)).await
+        self.shared.next(Some(ends), true).await
     }
 
-    /// Returns the records as a stream, which ends after a fatal error. Dropping the stream loses
-    /// no record.
+    /// Returns the records as a stream, which ends after a fatal error or [`close`](Self::close).
+    /// Dropping the stream loses no record. Several streams share the records. From now on, a
+    /// rebalance waits until each delivered record is marked or dropped.
     ///
     /// ```no_run
-    /// # async fn example(mut consumer: tidelog_client::Consumer) -> tidelog_client::Result<()> {
+    /// # async fn example(consumer: tidelog_client::Consumer) -> tidelog_client::Result<()> {
     /// use futures::TryStreamExt;
     ///
     /// let first: Vec<_> = futures::StreamExt::take(consumer.stream(), 10).try_collect().await?;
     /// # Ok(())
     /// # }
     /// ```
-    pub fn stream(&mut self) -> impl Stream<Item = Result<ConsumedRecord>> + Send + '_ {
-        futures::stream::unfold((self, false), |(consumer, session_ended)| async move {
-            if session_ended {
-                return None;
-            }
-            let record = consumer.recv().await;
-            let session_ended = record.is_err() && consumer.shared.has_ended();
-            Some((record, (consumer, session_ended)))
-        })
+    pub fn stream(&self) -> RecordStream {
+        self.shared.with_slots(|slots| slots.has_marker = true);
+        RecordStream::new(Arc::clone(&self.shared), Arc::clone(&self.tasks))
+    }
+
+    /// Returns the reason why this consumer can get no records now, for a readiness probe.
+    pub fn ready(&self) -> Result<(), Hindrance> {
+        self.feed().ready()
+    }
+
+    pub(crate) fn feed(&self) -> Feed {
+        Feed::new(Arc::clone(&self.shared))
     }
 
     /// Marks a record as processed. [`commit`](Self::commit) may move past it once all earlier
     /// records are marked too. Has no effect if the partition was lost since the record was
     /// delivered.
     pub fn mark(&self, record: &ConsumedRecord) {
-        self.shared.mark(record);
+        self.shared.mark(record, false);
     }
 
     /// Returns a handle for marking records from concurrent tasks. From then on, a rebalance waits
-    /// up to 3 s for all delivered records to be marked, even while the consumer is polled.
+    /// until each delivered record is marked or dropped, even while the consumer is polled.
     pub fn marker(&self) -> Marker {
         self.shared.with_slots(|slots| slots.has_marker = true);
         Marker {
@@ -340,7 +347,8 @@ impl Consumer {
             .member
             .as_ref()
             .map_or(Ok(()), |member| member.committer.check_marks());
-        self.shared.end(errors::closed());
+        self.shared.close();
+        let _tasks = DropGuard::new(&self.tasks, |tasks| tasks.lock().abort_all());
         self.client.inner.connections.check_open()?;
         let Some(member) = &self.member else {
             return Ok(());
@@ -415,6 +423,6 @@ pub struct Marker {
 impl Marker {
     /// See [`Consumer::mark`].
     pub fn mark(&self, record: &ConsumedRecord) {
-        self.shared.mark(record);
+        self.shared.mark(record, false);
     }
 }

@@ -16,8 +16,8 @@ use tokio::time::Instant;
 use super::Ends;
 use super::broker_stream::sleep_until;
 use super::options::{FetchOptions, StartAt};
-use super::slot::{Slot, Start};
-use super::slots::{NextRecord, Slots};
+use super::slot::{ReadState, Slot, Start};
+use super::slots::{NextRecord, SlotId, Slots};
 use super::throttled_error::ThrottledError;
 use crate::error::{Error, Result};
 use crate::record::ConsumedRecord;
@@ -27,9 +27,9 @@ use crate::wire::session::AssignedPartition;
 #[derive(Debug)]
 pub(super) struct Shared {
     state: Mutex<State>,
-    /// Signals that a record may be available, or that the consumer has ended. At most one call
-    /// waits on it.
-    ready: Notify,
+    /// Signals that a record may be available, or that the consumer has ended. A call that
+    /// stops waiting passes the signal on.
+    pub(super) ready: Notify,
     /// Signals that there may be something to fetch.
     pub(super) work: Notify,
     /// Wakes tasks that wait in [`Shared::progress`]. It is notified when the application polls, or
@@ -58,12 +58,15 @@ pub(super) struct Identity {
 #[derive(Debug)]
 struct State {
     slots: Slots,
+    /// The incarnation for which the partitions' grants are valid.
+    incarnation: u64,
     /// The error that every call gets once the consumer has ended.
     end: Option<ThrottledError>,
+    is_closed: bool,
     /// The error of the last attempt to join or resume, if it failed.
     join_error: Option<Error>,
-    /// True while the application is waiting for a record.
-    is_waiting: bool,
+    /// The number of calls that wait for a record.
+    waiting: usize,
     last_poll: Instant,
     polls: u64,
     /// True if [`Shared::progress`] was called since the last poll.
@@ -92,9 +95,11 @@ impl Shared {
         Self {
             state: Mutex::new(State {
                 slots: Slots::new(options),
+                incarnation: identity.incarnation,
                 end: None,
+                is_closed: false,
                 join_error: None,
-                is_waiting: false,
+                waiting: 0,
                 last_poll: Instant::now(),
                 polls: 0,
                 is_watched: false,
@@ -169,6 +174,16 @@ impl Shared {
         self.identity.send_modify(|_| ());
     }
 
+    /// Ends the consumer at the application's wish.
+    pub(super) fn close(&self) {
+        self.state.lock().is_closed = true;
+        self.end(super::errors::closed());
+    }
+
+    pub(super) fn is_closed(&self) -> bool {
+        self.state.lock().is_closed
+    }
+
     /// Makes a static member release its instance id when it leaves.
     pub(super) fn leave_permanently(&self) {
         self.state.lock().leaves_permanently = true;
@@ -211,23 +226,28 @@ impl Shared {
 
     /// Waits for the next record. If `ends` is given, returns `None` once every partition has
     /// reached its end offset. Cancel-safe: a record leaves its buffer only when it is returned.
-    pub(super) async fn next(&self, ends: Option<&Ends>) -> Result<Option<ConsumedRecord>> {
+    /// `is_alone` is false for a stream or a batch.
+    pub(super) async fn next(&self, ends: Option<&Ends>, is_alone: bool) -> Result<Option<ConsumedRecord>> {
         // Yield to the runtime now and then. Otherwise a consumer that always has a record ready
         // would starve the other tasks on its thread.
         tokio::task::coop::consume_budget().await;
-        if let PollResult::Now(taken) = self.poll(ends, false) {
+        if let PollResult::Now(taken) = self.poll(ends, is_alone) {
             return taken;
         }
+        self.state.lock().waiting += 1;
         let _waiting = DropGuard::new(&self.state, |state| {
             let mut state = state.lock();
-            state.is_waiting = false;
+            state.waiting -= 1;
+            if state.waiting > 0 {
+                self.ready.notify_one();
+            }
             if state.end.is_none() {
                 state.last_poll = Instant::now();
             }
         });
         loop {
             let ready = self.ready.notified();
-            match self.poll(ends, true) {
+            match self.poll(ends, is_alone) {
                 PollResult::Now(taken) => return taken,
                 PollResult::Later(repeats_at) => {
                     let repoll_at = self.repoll_after.map(|after| Instant::now() + after);
@@ -240,7 +260,12 @@ impl Shared {
         }
     }
 
-    fn poll(&self, ends: Option<&Ends>, wait: bool) -> PollResult {
+    /// Waits for the next record, without end offsets.
+    pub(super) async fn recv(&self, is_alone: bool) -> Result<ConsumedRecord> {
+        self.next(None, is_alone).await?.ok_or_else(super::errors::closed)
+    }
+
+    fn poll(&self, ends: Option<&Ends>, is_alone: bool) -> PollResult {
         let mut state = self.state.lock();
         let now = Instant::now();
         if let Some(end) = &mut state.end {
@@ -250,6 +275,7 @@ impl Shared {
             };
         }
         state.polls += 1;
+        state.slots.inputs.polled();
         let taken = if state.may_deliver(now) {
             state.slots.hand_out(ends, now)
         } else {
@@ -259,11 +285,13 @@ impl Shared {
             self.work.notify_one();
         }
         let polled = match (taken.record, ends) {
-            (Some(record), _) => PollResult::Now(record.map(Some)),
+            (Some(record), _) => {
+                state.slots.inputs.delivered(is_alone);
+                PollResult::Now(record.map(Some))
+            }
             (None, Some(ends)) if state.slots.have_reached(ends) => PollResult::Now(Ok(None)),
             _ => PollResult::Later(taken.repeats_at),
         };
-        state.is_waiting = wait && matches!(polled, PollResult::Later(_));
         state.last_poll = now;
         if std::mem::take(&mut state.is_watched) {
             drop(state);
@@ -312,7 +340,7 @@ impl Shared {
     /// Returns the number of polls so far, and whether the application is waiting for a record now.
     pub(super) fn polls(&self) -> (u64, bool) {
         let state = self.state.lock();
-        (state.polls, state.is_waiting)
+        (state.polls, state.waiting > 0)
     }
 
     /// Returns a future that resolves when the application next polls, or marks a record of a
@@ -323,28 +351,41 @@ impl Shared {
         progress
     }
 
-    pub(super) fn mark(&self, record: &ConsumedRecord) {
+    /// Marks a record. If transactions commit the offsets, only a skip counts.
+    pub(super) fn mark(&self, record: &ConsumedRecord, is_skip: bool) {
         let mut state = self.state.lock();
-        let Some(id) = state.slots.id_of(&record.topic_partition(), record.topic_id) else {
-            return;
-        };
-        let Some(slot) = state.slots.by_id.get_mut(&id) else {
+        if state.slots.is_transactional == is_skip {
+            let id = state.slots.id_of(&record.topic_partition(), record.topic_id);
+            if let Some(id) = id.filter(|_| !is_skip || record.is_current()) {
+                self.mark_in(&mut state.slots, id, Offset(record.offset));
+            }
+            record.ticket.release();
+        }
+    }
+
+    pub(super) fn mark_in(&self, slots: &mut Slots, id: SlotId, offset: Offset) {
+        let Some(slot) = slots.by_id.get_mut(&id) else {
             return;
         };
         if !slot.marks.any() {
             self.started.notify_one();
         }
         let was_full = slot.marks.is_full();
-        slot.marks.mark(Offset(record.offset));
-        let is_leaving = slot.read_state == super::slot::ReadState::Leaving;
-        if was_full {
-            state.slots.with(id, |_| ());
-            self.ready.notify_one();
-        }
-        drop(state);
-        if is_leaving {
+        slot.marks.mark(offset);
+        if slot.read_state == ReadState::Leaving {
             self.progress.notify_waiters();
         }
+        if was_full {
+            slots.with(id, |_| ());
+            self.ready.notify_one();
+        }
+    }
+
+    /// Accesses the partition states, with true if records may be handed out `now`.
+    pub(super) fn with_lease<T>(&self, now: Instant, access: impl FnOnce(&mut Slots, bool) -> T) -> T {
+        let mut state = self.state.lock();
+        let has_lease = state.end.is_none() && state.may_deliver(now);
+        access(&mut state.slots, has_lease)
     }
 
     pub(super) fn seek(&self, partition: &TopicPartition, to: StartAt) -> Result<()> {
@@ -407,6 +448,17 @@ impl Shared {
 
     pub(super) fn set_identity(&self, change: impl FnOnce(&mut Identity)) {
         self.identity.send_modify(change);
+        let incarnation = self.identity.borrow().incarnation;
+        let mut state = self.state.lock();
+        if std::mem::replace(&mut state.incarnation, incarnation) != incarnation {
+            state.slots.departures += 1;
+            state
+                .slots
+                .by_id
+                .values()
+                .for_each(|slot| slot.grant.ended.cancel());
+            self.ready.notify_one();
+        }
     }
 }
 
@@ -431,7 +483,7 @@ mod tests {
     async fn collect_errors(shared: &Shared) -> Vec<Error> {
         let end = Instant::now() + Duration::from_secs(90);
         let mut lines = Vec::new();
-        while let Ok(answer) = tokio::time::timeout_at(end, shared.next(None)).await {
+        while let Ok(answer) = tokio::time::timeout_at(end, shared.next(None, true)).await {
             lines.extend(answer.err());
         }
         lines
@@ -484,7 +536,7 @@ mod tests {
         });
         fail(&shared, ErrorKind::Corrupt);
         for _ in 0..20 {
-            shared.next(None).await.unwrap_err();
+            shared.next(None, true).await.unwrap_err();
         }
         let began = Instant::now();
         let arriving = async {
@@ -494,7 +546,7 @@ mod tests {
                 slots.with(id, |slot| slot.append(vec![batch(0, 1)]));
             });
         };
-        let (record, ()) = tokio::join!(shared.next(None), arriving);
+        let (record, ()) = tokio::join!(shared.next(None, true), arriving);
         assert_eq!(record.unwrap().unwrap().partition, 1);
         assert_eq!(began.elapsed(), Duration::from_millis(10));
     }

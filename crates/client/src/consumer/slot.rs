@@ -12,9 +12,12 @@ use super::buffer::Buffer;
 use super::options::StartAt;
 use super::throttled_error::ThrottledError;
 use crate::error::{Error, ErrorKind};
+use crate::grant::{Grant, Ticket};
 use crate::offsets::OffsetAt;
 use crate::record::ConsumedRecord;
 use crate::wire::session::AssignedPartition;
+use std::sync::Arc;
+
 use tidelog_member::marks::Marks;
 
 /// A partition counts as idle after this many consecutive fetch responses that had records only for
@@ -104,8 +107,11 @@ pub(super) struct Slot {
     /// if its offset lies beyond the end of the log. The new position must be committed, so that
     /// any later owner of the partition starts at the same offset.
     pub(super) must_commit_start: bool,
-    /// The last record that was delivered, unless a transaction has committed or rewound it.
-    pub(super) delivered: Option<Offset>,
+    pub(super) grant: Arc<Grant>,
+    /// True while the handlers have no room for its records. It is still fetched.
+    pub(super) is_held_back: bool,
+    /// The metadata of the group's last commit.
+    pub(super) committed_metadata: String,
     /// The offset from which to read after a failed transaction, if the group has committed none.
     pub(super) rewound_to: Option<Offset>,
     misses: u8,
@@ -142,7 +148,9 @@ impl Slot {
             keeps_marks: None,
             is_out_of_range: false,
             must_commit_start: false,
-            delivered: None,
+            grant: Arc::default(),
+            is_held_back: false,
+            committed_metadata: String::new(),
             rewound_to: None,
             misses: 0,
             buffer: Buffer::default(),
@@ -181,7 +189,13 @@ impl Slot {
     pub(super) fn rewind(&mut self) {
         let start = self.marks.last_committed();
         self.seek(StartAt::Offset(start.0));
-        (self.start, self.delivered) = (Start::Needed(Lookup::Committed), None);
+        self.start = Start::Needed(Lookup::Committed);
+        let old = std::mem::take(&mut self.grant);
+        old.ended.cancel();
+        if old.is_leaving() {
+            self.grant.leave();
+        }
+        (self.is_held_back, self.paused) = (false, self.paused && !self.is_held_back);
         self.rewound_to = Some(start);
     }
 
@@ -265,6 +279,10 @@ impl Slot {
             Some(failure) => failure.renew(error),
             None => self.failure = Some(ThrottledError::new(error)),
         }
+    }
+
+    pub(super) fn failure(&self) -> Option<&Error> {
+        self.failure.as_ref().map(ThrottledError::error)
     }
 
     /// Returns true if a non-retriable error has stopped reading.
@@ -360,6 +378,7 @@ impl Slot {
     pub(super) fn is_ready(&self) -> bool {
         self.read_state == ReadState::Reading
             && !self.paused
+            && !self.is_held_back
             && !self.marks.is_full()
             && (!self.buffer.is_empty() || self.failure.is_some())
     }
@@ -379,11 +398,11 @@ impl Slot {
                     return self.report_failure(now);
                 }
             };
-            let is_wanted = record.offset >= self.position;
-            if is_wanted {
+            let is_new = record.offset >= self.position;
+            let is_wanted = is_new && !self.marks.is_inherited(record.offset);
+            if is_new {
                 self.position = record.offset.next();
                 self.marks.handed_out(record.offset, epoch);
-                self.delivered = Some(record.offset);
             }
             self.pass_finished();
             if is_wanted {
@@ -403,6 +422,7 @@ impl Slot {
             key: record.key,
             value: record.value,
             headers: record.headers,
+            ticket: Ticket::holding(&self.grant),
         }
     }
 

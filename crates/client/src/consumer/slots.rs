@@ -15,7 +15,9 @@ use super::slot::{Lookup, ReadState, Slot, Start};
 use crate::error::{Error, Result};
 use crate::record::ConsumedRecord;
 use crate::wire::session::AssignedPartition;
+use tidelog_member::covers::Inputs;
 use tidelog_member::marks::Committable;
+use tidelog_member::ranges;
 
 /// Size at which no further record is handed out in the same call. Prefetching counts compressed
 /// bytes, so it does not bound this.
@@ -23,7 +25,7 @@ const MANY_BYTES: usize = 4 * 1024 * 1024;
 
 /// Identifies a slot. Ids are never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) struct SlotId(pub(super) u64);
+pub(crate) struct SlotId(pub(super) u64);
 
 /// A fetch response for one partition, with its checksums verified.
 #[derive(Debug)]
@@ -47,6 +49,19 @@ pub(super) struct NextRecord {
     /// If there is nothing to deliver, the time at which a throttled error is due again.
     pub(super) repeats_at: Option<Instant>,
 }
+
+/// The metadata of the commits that follow marks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum CommitMetadata {
+    Empty,
+    /// The finished records beyond the offset. The partition's next owner skips them.
+    Ranges,
+    /// [`FROM_STORE`].
+    FromStore,
+}
+
+/// Shows that an offset only mirrors the application's own, and so was not set by a reset.
+pub(super) const FROM_STORE: &str = "tidelog:stored";
 
 /// The partitions that a consumer reads.
 #[derive(Debug)]
@@ -77,9 +92,14 @@ pub(super) struct Slots {
     pub(super) older_topics: Option<HashSet<TopicId>>,
     /// True if other tasks mark records, so that a poll does not show that earlier ones are done.
     pub(super) has_marker: bool,
-    /// `Some` if transactions commit the offsets. It holds the partitions that were taken away with
-    /// a delivered record that is not committed, each with that record's offset.
-    pub(super) orphans: Option<HashMap<SlotId, (TopicPartition, Offset)>>,
+    /// True if transactions commit the offsets.
+    pub(super) is_transactional: bool,
+    pub(super) inputs: Inputs,
+    pub(super) metadata: CommitMetadata,
+    /// The last failure of the application's lookup of start offsets.
+    pub(super) store_failure: Option<String>,
+    /// The number of times that a partition began to leave, was removed or was rewound.
+    pub(super) departures: u64,
 }
 
 impl Slots {
@@ -99,7 +119,11 @@ impl Slots {
             lost_marks: None,
             older_topics: None,
             has_marker: false,
-            orphans: None,
+            is_transactional: false,
+            inputs: Inputs::default(),
+            metadata: CommitMetadata::Empty,
+            store_failure: None,
+            departures: 0,
         }
     }
 
@@ -130,11 +154,28 @@ impl Slots {
         }
     }
 
+    /// Begins to read a partition at the application's own offset, and has that committed.
+    pub(super) fn begin_stored(&mut self, id: SlotId, from: StartAt) {
+        if self
+            .by_id
+            .get(&id)
+            .is_some_and(|slot| slot.read_state == ReadState::Arriving)
+        {
+            self.begin(id, Some(from));
+            self.with(id, |slot| match from {
+                StartAt::Offset(_) => slot.marks.require_start_commit(),
+                StartAt::At(_) => slot.must_commit_start = true,
+            });
+        }
+    }
+
     /// Stops fetching a partition and delivering its records. Its marks are kept until it is
     /// removed.
     pub(super) fn leave(&mut self, id: SlotId) {
+        self.departures += 1;
         self.with(id, |slot| {
             slot.read_state = ReadState::Leaving;
+            slot.grant.leave();
             slot.drop_buffer();
         });
     }
@@ -165,9 +206,9 @@ impl Slots {
             self.by_name.remove(&slot.partition);
             self.todo.remove(&id);
             self.ready.retain(|ready| *ready != id);
-            if let (Some(orphans), Some(delivered)) = (&mut self.orphans, slot.delivered) {
-                orphans.insert(id, (slot.partition, delivered));
-            }
+            self.departures += 1;
+            self.inputs.lost(&slot.marks);
+            slot.grant.ended.cancel();
         }
     }
 
@@ -301,6 +342,39 @@ impl Slots {
             });
         }
         should_fetch
+    }
+
+    /// Passes up to `limit` records to `take`. A partition is held back once that returns false.
+    /// The result has no record, but may have a partition's error.
+    pub(super) fn hand_out_each(
+        &mut self,
+        mut limit: usize,
+        now: Instant,
+        mut take: impl FnMut(SlotId, ConsumedRecord) -> bool,
+    ) -> NextRecord {
+        let mut next = NextRecord::default();
+        while next.record.is_none() {
+            let id = match self.next_in_turn(None, now) {
+                Ok(_) if limit == 0 => Err(Some(now)),
+                turn => turn,
+            };
+            let Ok(id) = id.inspect_err(|at| next.repeats_at = *at) else {
+                break;
+            };
+            next.should_fetch |= self.read(id, |slot| {
+                while let Some(record) = slot.next(now) {
+                    match record {
+                        Ok(record) => slot.is_held_back = !take(id, record),
+                        Err(error) => return next.record = Some(Err(error)),
+                    }
+                    limit -= 1;
+                    if limit == 0 || slot.is_held_back || !slot.is_within_batch() {
+                        return;
+                    }
+                }
+            });
+        }
+        next
     }
 
     /// Moves a partition that has something to deliver to the front of the line. If there is none,
@@ -468,13 +542,17 @@ impl Slots {
         &self,
         of: Option<&BTreeSet<SlotId>>,
     ) -> Vec<(SlotId, AssignedPartition, Committable)> {
-        if self.orphans.is_some() {
+        if self.is_transactional {
             return Vec::new();
         }
         let commits = self.uses_commits();
         let of_slot = |slot: &Slot| {
             let start = || slot.marks.uncommitted_start().filter(|_| commits);
-            slot.marks.committable().or_else(start)
+            let ranges = || {
+                let at = (self.metadata == CommitMetadata::Ranges).then(|| slot.marks.at_frontier());
+                at.filter(|at| self.metadata_at(slot, at.offset) != slot.committed_metadata)
+            };
+            slot.marks.committable().or_else(start).or_else(ranges)
         };
         let wanted = |id: &SlotId| of.is_none_or(|of| of.contains(id));
         self.by_id
@@ -482,6 +560,15 @@ impl Slots {
             .filter(|(id, _)| wanted(id))
             .filter_map(|(id, slot)| Some((*id, slot.as_assigned(), of_slot(slot)?)))
             .collect()
+    }
+
+    /// Returns the metadata with which to commit an offset.
+    pub(super) fn metadata_at(&self, slot: &Slot, offset: Offset) -> String {
+        match self.metadata {
+            CommitMetadata::Empty => String::new(),
+            CommitMetadata::Ranges => ranges::encode(offset, slot.marks.ahead()),
+            CommitMetadata::FromStore => FROM_STORE.to_owned(),
+        }
     }
 
     /// Returns the start offsets that the group lacks, unless the application never commits.
@@ -494,7 +581,7 @@ impl Slots {
             };
             Some((*id, slot.as_assigned(), start))
         };
-        let commits = self.orphans.is_some() || self.uses_commits();
+        let commits = self.is_transactional || self.uses_commits();
         self.by_id.iter().filter(|_| commits).filter_map(start).collect()
     }
 
@@ -519,7 +606,7 @@ fn has_reached(slot: &Slot, end: u64) -> bool {
     slot.start == Start::Known && slot.position.0 >= end && (slot.paused || !slot.may_be_beyond(Offset(end)))
 }
 
-fn decoded_bytes(record: &ConsumedRecord) -> usize {
+pub(crate) fn decoded_bytes(record: &ConsumedRecord) -> usize {
     let headers = record
         .headers
         .iter()

@@ -17,8 +17,8 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 /// Settings of a [`Worker`].
 #[derive(Debug, Clone)]
 pub struct WorkerBuilder {
-    client: Client,
-    queue: String,
+    pub(crate) client: Client,
+    pub(crate) queue: String,
     name: String,
     settings: Settings,
 }

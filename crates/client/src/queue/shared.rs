@@ -2,6 +2,7 @@
 
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore, watch};
+use tokio_util::sync::CancellationToken;
 
 use super::ledger::{Ledger, Settings};
 use crate::error::{Error, ErrorKind, Result};
@@ -18,6 +19,8 @@ pub(super) struct Shared {
     pub(super) hindrance: watch::Sender<Option<Hindrance>>,
     /// Set once the stream that received messages has ended.
     pub(super) end: watch::Sender<Option<Result<()>>>,
+    /// Cancelled once the driver has ended, with no message left.
+    pub(super) emptied: CancellationToken,
 }
 
 impl Shared {
@@ -29,6 +32,7 @@ impl Shared {
             changed: Notify::new(),
             hindrance: watch::Sender::new(None),
             end: watch::Sender::new(None),
+            emptied: CancellationToken::new(),
         }
     }
 
@@ -52,6 +56,7 @@ impl Shared {
         self.ledger.lock().fail(&error);
         self.arrivals.close();
         self.ended(Err(error));
+        self.emptied.cancel();
     }
 
     /// Stores the result of closing. The first result counts.

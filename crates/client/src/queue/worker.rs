@@ -128,6 +128,26 @@ impl Worker {
         self.handle.0.hindrance.subscribe()
     }
 
+    /// Stops receiving, and gives the prefetched messages back.
+    pub(crate) fn stop(&self) {
+        self.handle.0.stop();
+    }
+
+    /// Like [`Self::close`], and also waits for the outcomes that follow the stop.
+    pub(crate) async fn close_all(&self, timeout: Duration) -> Result<()> {
+        let (shared, deadline) = (&self.handle.0, Instant::now() + timeout);
+        self.close(timeout).await?;
+        let is_answered = crate::runtime::timeout_at(deadline, shared.emptied.cancelled()).await;
+        is_answered.map_err(|_| {
+            let text = format!(
+                "the last outcomes for queue \"{}\" were not confirmed in time, so their messages may be \
+                 delivered again; check the cluster's health",
+                shared.queue
+            );
+            Error::new(ErrorKind::TimedOut, text)
+        })
+    }
+
     /// Stops receiving, for all clones. Waits up to `timeout` until the outcomes so far are
     /// answered, and the prefetched messages are given back. Their deliveries do not count.
     ///

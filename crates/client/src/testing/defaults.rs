@@ -6,7 +6,7 @@ use tidelog_types::TopicPartition;
 use super::model::SharedModel;
 use super::{FakeCluster, FakeSession, TOPIC, within};
 use crate::consumer::{
-    AssignedConsumerBuilder, Committer, Consumer, GroupConsumerBuilder, HookFuture, RebalanceListener,
+    AssignedConsumerBuilder, Committer, Consumer, GroupConsumerBuilder, RebalanceListener,
 };
 use crate::offsets::OffsetAt;
 use crate::producer::{Producer, ProducerBuilder};
@@ -90,21 +90,19 @@ impl Notes {
 }
 
 impl RebalanceListener for Notes {
-    fn assigned<'a>(&'a self, partitions: &'a [TopicPartition]) -> HookFuture<'a> {
-        Box::pin(async move { self.note("assigned", partitions) })
+    async fn assigned(&self, partitions: &[TopicPartition]) {
+        self.note("assigned", partitions);
     }
 
-    fn revoked<'a>(&'a self, partitions: &'a [TopicPartition], committer: &'a Committer) -> HookFuture<'a> {
-        Box::pin(async move {
-            self.note("revoked", partitions);
-            if self.commits {
-                committer.commit().await.unwrap();
-                self.note("committed", partitions);
-            }
-        })
+    async fn revoked(&self, partitions: &[TopicPartition], committer: &Committer) {
+        self.note("revoked", partitions);
+        if self.commits {
+            committer.commit().await.unwrap();
+            self.note("committed", partitions);
+        }
     }
 
-    fn lost<'a>(&'a self, partitions: &'a [TopicPartition]) -> HookFuture<'a> {
-        Box::pin(async move { self.note("lost", partitions) })
+    async fn lost(&self, partitions: &[TopicPartition]) {
+        self.note("lost", partitions);
     }
 }

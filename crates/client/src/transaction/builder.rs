@@ -39,9 +39,9 @@ impl Client {
 }
 
 impl TransactionsBuilder {
-    /// Makes each transaction commit the records that this group member has delivered so far. When
-    /// a transaction fails, the consumer delivers them again. Its own marks and commits are no
-    /// longer used.
+    /// Makes each transaction commit the records of this group member that it
+    /// [covers](super::Transaction::covers). When a transaction fails, the consumer delivers them
+    /// again. Its own marks and commits are no longer used.
     #[must_use]
     pub fn consumer(mut self, consumer: &Consumer) -> Self {
         self.source = Some(consumer.source());

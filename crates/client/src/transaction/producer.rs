@@ -10,7 +10,7 @@ use super::session::Session;
 use crate::consumer::{Positions, Source};
 use crate::error::{Error, Result};
 use crate::producer::{Completion, DeliveryFuture, Enlistment, Producer, Settings};
-use crate::record::Record;
+use crate::record::{ConsumedRecord, Record};
 
 /// Sends transactions, one after another. Created by [`Client::transactions`].
 ///
@@ -35,6 +35,11 @@ use crate::record::Record;
 /// }
 /// # }
 /// ```
+///
+/// That loop has one uncommitted input at a time. Any other must name each transaction's inputs
+/// with [`Transaction::covers`], or use
+/// [`run_transactional`](crate::handler::Runner::run_transactional). Otherwise its first commit
+/// fails, and ends the consumer.
 ///
 /// # When a transaction fails
 ///
@@ -134,6 +139,13 @@ impl TransactionalProducer {
         transaction.commit().await
     }
 
+    /// Lets later transactions commit past an input that has no output.
+    pub fn skip(&self, record: &ConsumedRecord) {
+        if let Some(source) = &self.source {
+            source.skip(record);
+        }
+    }
+
     /// Has the coordinator confirm the end of the last transaction. See [`Session::end`].
     async fn confirm(&mut self) -> Result<Option<Error>> {
         if let Some(task) = self.ending.take() {
@@ -152,7 +164,7 @@ impl TransactionalProducer {
         if let Some((producer, _)) = self.sender.take() {
             self.settings.batch_size = self.settings.batch_size.min(producer.batch_limit());
         }
-        if let Some(source) = &self.source {
+        if let Some(source) = &mut self.source {
             source.rewind();
         }
     }
@@ -173,6 +185,27 @@ impl TransactionalProducer {
 }
 
 impl Transaction<'_> {
+    /// Names an input whose outputs are all in this transaction. The commit then commits exactly
+    /// the named inputs. It fails if an earlier record of their partition is neither committed,
+    /// named nor [skipped](TransactionalProducer::skip), or if one is no longer
+    /// [current](ConsumedRecord::is_current).
+    pub fn covers(&mut self, record: &ConsumedRecord) {
+        match &mut self.owner.source {
+            Some(source) => source.cover(record),
+            None => self.enlistment.fail(Error::invalid(
+                "the transaction cannot cover a record, because its producer has no consumer; set one in \
+                 the producer's builder",
+            )),
+        }
+    }
+
+    /// Calls [`covers`](Self::covers) for each record.
+    pub fn covers_all<'r>(&mut self, records: impl IntoIterator<Item = &'r ConsumedRecord>) {
+        for record in records {
+            self.covers(record);
+        }
+    }
+
     /// Adds a record, as [`Producer::enqueue`] does. There is no need to await the returned future:
     /// if a record fails, here or later, so does the commit.
     pub async fn enqueue(&mut self, record: Record) -> Result<DeliveryFuture> {
@@ -215,7 +248,7 @@ impl Transaction<'_> {
             // Even a fenced instance may have committed, with an attempt whose response was lost.
             Err(error) => return Err(error.with_maybe_written(true)),
         }
-        if let Some(source) = &owner.source {
+        if let Some(source) = &mut owner.source {
             source.committed(&positions);
         }
         self.is_over = true;

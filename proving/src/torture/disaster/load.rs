@@ -96,14 +96,17 @@ async fn copy(client: &Client, history: &Mutex<History>) -> Result<()> {
     let mut input = member.auto_offset_reset(OffsetReset::Earliest).build().await?;
     let mut copier = client.transactions(COPIER).consumer(&input).build().await?;
     loop {
-        let mut numbers = vec![number(input.recv().await?.key.as_deref())?];
-        while numbers.len() < MAX_RECORDS
+        let mut records = vec![input.recv().await?];
+        while records.len() < MAX_RECORDS
             && let Ok(record) = timeout(Duration::ZERO, input.recv()).await
         {
-            numbers.push(number(record?.key.as_deref())?);
+            records.push(record?);
         }
+        let numbers = records.iter().map(|record| number(record.key.as_deref()));
+        let numbers = numbers.collect::<Result<Vec<_>>>()?;
         let copying = async {
             let mut transaction = copier.begin().await?;
+            transaction.covers_all(&records);
             for (number, step) in numbers.iter().flat_map(|number| [(number, 0), (number, 1)]) {
                 let copy = Record::to(OUTPUT).partition((*number as u32 + step) % PARTITIONS);
                 drop(transaction.enqueue(copy.key(number.to_string())).await?);

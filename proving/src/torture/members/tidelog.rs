@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result};
 use parking_lot::Mutex;
-use tidelog_client::{Client, Committer, HookFuture, OffsetReset, RebalanceListener, TopicPartition};
+use tidelog_client::{Client, Committer, OffsetReset, RebalanceListener, TopicPartition};
 use tidelog_history::event::Name;
 use tokio_util::sync::CancellationToken;
 
@@ -117,30 +117,26 @@ fn numbers(partitions: &[TopicPartition]) -> impl Iterator<Item = u32> {
 }
 
 impl RebalanceListener for Hooks {
-    fn assigned<'a>(&'a self, partitions: &'a [TopicPartition]) -> HookFuture<'a> {
+    async fn assigned(&self, partitions: &[TopicPartition]) {
         let mut positions = self.positions.lock();
         for partition in partitions {
             positions.insert(partition.clone(), 0);
         }
         drop(positions);
         self.group.assigned(&self.member, numbers(partitions));
-        Box::pin(std::future::ready(()))
     }
 
-    fn revoked<'a>(&'a self, partitions: &'a [TopicPartition], committer: &'a Committer) -> HookFuture<'a> {
-        Box::pin(async move {
-            let mut offsets = read_up_to(&self.positions.lock());
-            offsets.retain(|(partition, _)| partitions.contains(partition));
-            commit(&self.group, offsets, async |offsets| {
-                committer.commit_offsets(offsets).await
-            })
-            .await;
-            self.gave_up(partitions);
+    async fn revoked(&self, partitions: &[TopicPartition], committer: &Committer) {
+        let mut offsets = read_up_to(&self.positions.lock());
+        offsets.retain(|(partition, _)| partitions.contains(partition));
+        commit(&self.group, offsets, async |offsets| {
+            committer.commit_offsets(offsets).await
         })
+        .await;
+        self.gave_up(partitions);
     }
 
-    fn lost<'a>(&'a self, partitions: &'a [TopicPartition]) -> HookFuture<'a> {
+    async fn lost(&self, partitions: &[TopicPartition]) {
         self.gave_up(partitions);
-        Box::pin(std::future::ready(()))
     }
 }

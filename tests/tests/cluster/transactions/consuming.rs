@@ -53,9 +53,16 @@ async fn records_of_a_failed_transaction_come_again() -> Result<()> {
     billing.send_all([record("invoices", "1")]).await?;
     assert_eq!([next(&mut orders).await?, next(&mut orders).await?], ["2", "3"]);
     billing.begin().await?.abort().await?;
-    assert_eq!([next(&mut orders).await?, next(&mut orders).await?], ["2", "3"]);
+    let again = [orders.recv().await?, orders.recv().await?];
+    assert_eq!(
+        again.each_ref().map(|order| text(order.value.as_deref())),
+        ["2", "3"]
+    );
     reaches(&orders, 6).await?;
-    billing.send_all([record("invoices", "2 and 3")]).await?;
+    let mut both = billing.begin().await?;
+    both.covers_all(&again);
+    both.send(record("invoices", "2 and 3")).await?;
+    both.commit().await?;
     becomes(&client, "invoices", &["1", "2 and 3"]).await?;
     ensure!(
         orders

@@ -1,35 +1,36 @@
 //! The reconciler task. It moves the member from its owned partitions to its target assignment, and
 //! runs the application's hooks.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tidelog_types::{ErrorCode, TopicPartition};
 use tokio::sync::{mpsc, oneshot, watch};
-use tokio::time::Instant;
+use tokio::task::JoinSet;
 
 use super::reconcile::steps;
 use super::{Command, Commands, Directive};
 use crate::client::Client;
 use crate::consumer::committer::Committer;
-use crate::consumer::listener::RebalanceListener;
+use crate::consumer::listener::Hooks;
 use crate::consumer::shared::Shared;
 use crate::consumer::slots::SlotId;
+use crate::consumer::store::Store;
 use crate::error::Result;
 use crate::wire::session::AssignedPartition;
-
-/// Maximum time that a revocation waits for the application to finish its current record. If
-/// processing takes longer, the partition's new owner reads the record again, unless the rebalance
-/// listener itself waits for the record.
-const GRACE: Duration = Duration::from_secs(3);
 
 /// State of the reconciler task.
 pub(crate) struct Reconciler {
     pub(crate) client: Client,
     pub(crate) shared: Arc<Shared>,
     pub(crate) committer: Committer,
-    pub(crate) listener: Arc<dyn RebalanceListener>,
+    pub(crate) listener: Arc<dyn Hooks>,
+    pub(crate) store: Option<Store>,
+    /// The store's lookups that are under way.
+    pub(crate) lookups: JoinSet<()>,
+    /// Maximum time that a revocation waits for the records that the application holds.
+    pub(crate) handover_timeout: Duration,
     pub(crate) directives: watch::Receiver<Directive>,
     pub(crate) commands: Commands,
     pub(crate) closing: mpsc::Receiver<oneshot::Sender<Result<()>>>,
@@ -74,6 +75,10 @@ impl Reconciler {
         if !steps.revoke.is_empty() {
             let ids = self.stop(&steps.revoke);
             self.settle(&ids).await;
+            if self.shared.identity().incarnation != self.incarnation {
+                // The next directive reports the partitions as lost.
+                return;
+            }
             if let Err(error) = self.revoke(&ids).await {
                 let error = match error.code() {
                     // The log line states the consequence itself.
@@ -109,31 +114,65 @@ impl Reconciler {
         })
     }
 
-    /// Waits briefly for the application to finish its current record: until every delivered record
-    /// is marked, or an application without other marking tasks polls again.
+    /// Waits until the application holds no record of these partitions, or until the member ends or
+    /// loses them.
     async fn settle(&self, ids: &BTreeSet<SlotId>) {
-        let deadline = Instant::now() + GRACE;
         let (polls, _) = self.shared.polls();
+        let released = async {
+            for id in ids {
+                self.until_released(*id, polls).await;
+            }
+        };
+        let mut identities = self.shared.identities();
+        let is_over = async {
+            while identities.borrow_and_update().incarnation == self.incarnation && !self.shared.has_ended() {
+                let _ = identities.changed().await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = released => {}
+            () = is_over => {}
+            () = crate::runtime::sleep(self.handover_timeout) => {
+                let partitions: Vec<_> = self.names(ids).iter().map(ToString::to_string).collect();
+                tracing::warn!(
+                    group = %self.committer.group(),
+                    partitions = %partitions.join(", "),
+                    "a rebalance has waited {:?} for a record that the application still holds, so the \
+                     partition's next owner may process it at the same time; mark or drop each record",
+                    self.handover_timeout
+                );
+            }
+        }
+    }
+
+    /// A record is held until its mark. Without that, it is held until it is dropped if other tasks
+    /// work on records, and otherwise until the next poll.
+    async fn until_released(&self, id: SlotId, polls: u64) {
         loop {
             let progress = self.shared.progress();
-            tokio::pin!(progress);
-            progress.as_mut().enable();
+            let Some(grant) = self
+                .shared
+                .with_slots(|slots| Some(Arc::clone(&slots.by_id.get(&id)?.grant)))
+            else {
+                return;
+            };
+            let released = grant.released.notified();
             let (now, is_waiting) = self.shared.polls();
-            let is_settled = self.shared.with_slots(|slots| {
-                ids.iter()
-                    .all(|id| slots.by_id.get(id).is_none_or(|slot| slot.marks.is_settled()))
+            let is_held = self.shared.with_slots(|slots| {
+                let has_moved_on = if slots.has_marker {
+                    !grant.is_held()
+                } else {
+                    is_waiting || now > polls
+                };
+                !has_moved_on && slots.by_id.get(&id).is_some_and(|slot| !slot.marks.is_settled())
             });
-            let has_moved_on =
-                (is_waiting || now > polls) && !self.shared.with_slots(|slots| slots.has_marker);
-            if is_settled || has_moved_on {
+            if !is_held {
                 return;
             }
-            if tokio::time::timeout_at(deadline, progress).await.is_err() {
-                tracing::debug!(
-                    "this consumer is giving up partitions in a rebalance while the application still \
-                     processes a record, so their next owner may process that record again"
-                );
-                return;
+            tokio::select! {
+                () = progress => {}
+                () = released => {}
             }
         }
     }
@@ -166,7 +205,7 @@ impl Reconciler {
         }
     }
 
-    async fn begin(&self, partitions: BTreeSet<AssignedPartition>) {
+    async fn begin(&mut self, partitions: BTreeSet<AssignedPartition>) {
         for assigned in &partitions {
             self.client.inner.metadata.want(&assigned.partition.topic);
         }
@@ -188,13 +227,18 @@ impl Reconciler {
         self.shared.reset_poll_timer();
         let names = self.names(&ids);
         self.listener.assigned(&names).await;
-        let starts: BTreeMap<_, _> = self.listener.start_offsets(&names).await.into_iter().collect();
-        self.shared.change(|slots| {
-            for id in ids {
-                let own = slots.by_id.get(&id).and_then(|slot| starts.get(&slot.partition));
-                slots.begin(id, own.map(|offset| (*offset).into()));
-            }
+        let Some(store) = self.store.clone() else {
+            return self
+                .shared
+                .change(|slots| ids.into_iter().for_each(|id| slots.begin(id, None)));
+        };
+        let open = self.shared.with_slots(|slots| {
+            let read = |id| Some((id, slots.by_id.get(&id)?.as_assigned()));
+            ids.into_iter().filter_map(read).collect()
         });
+        while self.lookups.try_join_next().is_some() {}
+        let member = (Arc::clone(&self.shared), self.committer.clone());
+        self.lookups.spawn(store.begin(member, open));
     }
 
     /// Revokes all partitions and leaves the group. Returns the commit's error, if any; the member

@@ -222,7 +222,7 @@ async fn record_stream_ends_after_fatal_error() {
     use futures::StreamExt;
     let cluster = FakeCluster::start(1, 1).await;
     cluster.append(0, batch(0, 3));
-    let mut consumer = cluster.reader().await;
+    let consumer = cluster.reader().await;
     let shared = Arc::clone(&consumer.shared);
     let mut stream = std::pin::pin!(consumer.stream());
     for offset in 0..3 {

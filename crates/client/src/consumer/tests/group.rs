@@ -35,6 +35,7 @@ fn record(offset: u64) -> ConsumedRecord {
         key: None,
         value: None,
         headers: Headers::default(),
+        ticket: crate::grant::Ticket::default(),
     }
 }
 
@@ -363,7 +364,7 @@ async fn idle_member_leaves_and_rejoins_on_next_poll() {
 async fn panicking_hook_ends_consumer_with_error() {
     struct Panics;
     impl RebalanceListener for Panics {
-        fn assigned<'a>(&'a self, _: &'a [TopicPartition]) -> HookFuture<'a> {
+        async fn assigned(&self, _: &[TopicPartition]) {
             panic!("as the test wants")
         }
     }

@@ -204,22 +204,25 @@ async fn seek_backwards_keeps_marks_and_waits_for_tasks() {
 }
 
 #[tokio::test]
-async fn listener_chooses_the_start_before_any_record() {
-    struct Database;
-
-    impl RebalanceListener for Database {
-        fn start_offsets<'a>(&'a self, partitions: &'a [TopicPartition]) -> OffsetsFuture<'a> {
-            Box::pin(async { vec![(partitions[0].clone(), 7)] })
+async fn failed_lookup_of_a_stored_offset_is_retried_and_its_start_is_committed() {
+    let calls = Arc::new(std::sync::atomic::AtomicU32::new(0));
+    let stored = async move |at: Assigned| {
+        assert_eq!((at.topic_id, at.partition), (topic_id("t"), 0));
+        match calls.fetch_add(1, std::sync::atomic::Ordering::Relaxed) {
+            0 => Err("the database is down".into()),
+            1 => panic!("as the test wants"),
+            _ => Ok(Some(7)),
         }
-    }
-
+    };
     let mut cluster = cluster(1).await;
     cluster.commit(0, 2);
     let (mut consumer, session) = cluster
-        .member_with(&[0], |usual| usual.rebalance_listener(Database))
+        .member_with(&[0], |usual| usual.offsets_from(stored))
         .await;
     session.keep_alive();
     assert_eq!(within(consumer.recv()).await.unwrap().offset, 7);
+    within(consumer.commit()).await.unwrap();
+    assert_eq!(cluster.committed(0), Some(7));
 }
 
 #[tokio::test]

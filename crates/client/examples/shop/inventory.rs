@@ -1,0 +1,54 @@
+//! Reserves stock exactly once without a unique key, since each offset is stored with its effect.
+
+use std::path::Path;
+
+use rusqlite::{Connection, OptionalExtension as _, TransactionBehavior, named_params};
+use tidelog_client::consumer::Assigned;
+use tidelog_client::handler::stop_signal;
+use tidelog_client::{Client, Delivery, Json, Result};
+
+use crate::OrderPlaced;
+use crate::database::Database;
+
+const TABLES: &str = "
+CREATE TABLE IF NOT EXISTS reservations (order_id INTEGER, customer TEXT);
+CREATE TABLE IF NOT EXISTS offsets (topic_id TEXT, part INTEGER, next INTEGER, PRIMARY KEY (topic_id, part))";
+
+/// Changes no row if the record is done already.
+const ADVANCE: &str = "
+INSERT INTO offsets VALUES (:topic_id, :part, :offset + 1) ON CONFLICT (topic_id, part)
+DO UPDATE SET next = :offset + 1 WHERE offsets.next <= :offset";
+
+pub(crate) fn open(folder: &Path) -> rusqlite::Result<Database> {
+    Database::open(&folder.join("inventory.db"), TABLES)
+}
+
+pub(crate) async fn serve(client: &Client, database: Database) -> Result<()> {
+    let offsets = database.clone();
+    let stored = async move |at: Assigned| offsets.call(move |db| next_offset(db, &at)).await;
+    let handler = async move |(at, Json(order)): (Delivery, Json<OrderPlaced>)| {
+        database.call(move |db| reserve(db, &at, &order)).await
+    };
+    let inventory = client.group("inventory").topics(["orders"]).offsets_from(stored);
+    inventory.concurrency(6).run(stop_signal(), handler).await
+}
+
+fn next_offset(db: &Connection, at: &Assigned) -> rusqlite::Result<Option<u64>> {
+    let sql = "SELECT next FROM offsets WHERE topic_id = ? AND part = ?";
+    let next = db.query_row(sql, (at.topic_id.to_string(), at.partition), |row| row.get(0));
+    next.map(i64::cast_unsigned).optional()
+}
+
+fn reserve(db: &mut Connection, at: &Delivery, order: &OrderPlaced) -> rusqlite::Result<()> {
+    let transaction = db.transaction_with_behavior(TransactionBehavior::Immediate)?;
+    let (topic_id, offset) = (at.topic_id.to_string(), at.offset.cast_signed());
+    let place = named_params! {":topic_id": topic_id, ":part": at.partition, ":offset": offset};
+    if transaction.execute(ADVANCE, place)? == 0 {
+        return transaction.rollback();
+    }
+    transaction.execute(
+        "INSERT INTO reservations VALUES (?, ?)",
+        (order.id, &order.customer),
+    )?;
+    transaction.commit()
+}

@@ -1,0 +1,356 @@
+//! The unfinished records of a group's runner. [`tidelog_member::scheduler`] has the rules.
+//!
+//! The runner's own future takes records in, and a fixed number of workers take turns out. A worker
+//! that ends a turn starts the next one under the same lock, so a record costs no task and no
+//! wake-up. The pool's lock comes before the consumer's.
+
+use std::collections::BTreeMap;
+use std::hash::{BuildHasher as _, RandomState};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use tidelog_member::scheduler::{Job, Order, Outcome, Scheduler, Settings, Turn};
+use tidelog_types::{Offset, PartitionIndex, TopicIdPartition, TopicName};
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+use super::call::Limits;
+use super::monitor::{Stats, Warnings};
+use crate::consumer::{Feed, SlotId, Status, decoded_bytes};
+use crate::error::{Error, Result};
+use crate::grant::Grant;
+use crate::record::{ConsumedRecord, Record};
+
+/// Maximum number of records that come in while the lock is held.
+const MAX_INTAKE: usize = 1024;
+/// A record pins its whole batch. So it is copied once it has waited while this much has come in.
+const PINNED_BYTES: usize = 16 * 1024 * 1024;
+/// A handler that ends within this time is not worth waking another worker.
+const QUICK: Duration = Duration::from_micros(5);
+
+/// The fate of a group's record that has failed permanently, if there are no dead letters.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum GiveUp {
+    /// The record stays unfinished, and later ones of its key or ordered partition wait. It is
+    /// tried again after a restart.
+    #[default]
+    Block,
+    /// The runner stops in order, and `run` fails.
+    Stop,
+    /// The record counts as finished, with a warning.
+    Skip,
+}
+
+#[derive(Debug)]
+pub(super) struct Policy {
+    pub(super) limits: Limits,
+    pub(super) settings: Settings,
+    pub(super) max_attempts: Option<u32>,
+    pub(super) give_up: GiveUp,
+    pub(super) dead_letters: Option<String>,
+    pub(super) transactional_id: Option<String>,
+}
+
+/// An unfinished record. Its ticket keeps the partition from moving.
+#[derive(Debug)]
+pub(super) struct Entry {
+    pub(super) record: ConsumedRecord,
+    slot: SlotId,
+    pub(super) outputs: Vec<Record>,
+    pub(super) failure: Option<Box<LastFailure>>,
+    /// The number of times that [`PINNED_BYTES`] have come in while it waited.
+    sweeps: u8,
+}
+
+#[derive(Debug)]
+pub(super) struct LastFailure {
+    pub(super) reason: String,
+    /// The number of the handler's attempts, once only the dead letter is retried.
+    pub(super) dead_after: Option<u32>,
+}
+
+impl Entry {
+    /// Copies the record out of its batch.
+    fn detach(&mut self) {
+        let record = &mut self.record;
+        for part in [&mut record.key, &mut record.value].into_iter().flatten() {
+            *part = Bytes::copy_from_slice(part);
+        }
+        record.headers = record.headers.iter().collect();
+    }
+}
+
+/// A partition from which records have come in.
+#[derive(Debug)]
+pub(super) struct Source {
+    pub(super) topic: TopicName,
+    slot: SlotId,
+    grant: Arc<Grant>,
+    /// The number of ticks for which it has been held back, if it is.
+    full_ticks: Option<u8>,
+}
+
+#[derive(Debug)]
+pub(super) struct State {
+    pub(super) scheduler: Scheduler<Entry>,
+    pub(super) sources: BTreeMap<TopicIdPartition, Source>,
+    pub(super) stats: Stats,
+    pub(super) warnings: Warnings,
+    pub(super) is_stopping: bool,
+    /// The error with which the runner ends.
+    pub(super) error: Option<Error>,
+    departures: u64,
+    taken_bytes: usize,
+    idle_workers: usize,
+    is_waking: bool,
+    /// True if the last turn was [`QUICK`].
+    is_quick: bool,
+}
+
+#[derive(Debug)]
+pub(super) struct Pool {
+    pub(super) state: Mutex<State>,
+    pub(super) feed: Feed,
+    pub(super) policy: Policy,
+    pub(super) began: Instant,
+    keys: RandomState,
+    /// Wakes an idle worker.
+    pub(super) work: Notify,
+    /// Wakes the runner's own future.
+    pub(super) news: Notify,
+    /// Signals that there may be outputs to commit.
+    pub(super) results: Notify,
+}
+
+/// A turn in a worker's hands.
+pub(super) struct Work {
+    pub(super) turn: Turn<Entry>,
+    pub(super) started: Instant,
+    /// True if no other worker was woken for the next turn.
+    pub(super) owes_wake: bool,
+}
+
+impl Pool {
+    pub(super) fn new(feed: Feed, policy: Policy) -> Self {
+        let state = State {
+            scheduler: Scheduler::new(policy.settings),
+            sources: BTreeMap::new(),
+            stats: Stats::default(),
+            warnings: Warnings::default(),
+            is_stopping: false,
+            error: None,
+            departures: 0,
+            taken_bytes: 0,
+            idle_workers: 0,
+            is_waking: false,
+            is_quick: false,
+        };
+        Self {
+            state: Mutex::new(state),
+            feed,
+            policy,
+            began: Instant::now(),
+            keys: RandomState::new(),
+            work: Notify::new(),
+            news: Notify::new(),
+            results: Notify::new(),
+        }
+    }
+
+    /// Takes in the records that have room, and lets due retries start. Returns the time at which
+    /// to call again without news.
+    pub(super) fn take_in(&self, now: Instant) -> Result<Option<Instant>> {
+        let (state, time) = (&mut *self.state.lock(), now - self.began);
+        let status = self.feed.status([], now);
+        self.follow(state, status);
+        if state.is_stopping {
+            return Ok(None);
+        }
+        state.scheduler.set_partition_count(status.partition_count);
+        let again = self.feed.take(MAX_INTAKE, now, |slot, record| {
+            self.admit(state, slot, record, time)
+        });
+        if state.taken_bytes >= PINNED_BYTES {
+            state.taken_bytes = 0;
+            for entry in state.scheduler.idle_values().filter(|entry| entry.sweeps < 2) {
+                entry.sweeps += 1;
+                if entry.sweeps == 2 {
+                    entry.detach();
+                }
+            }
+        }
+        let retry = state.scheduler.retry_due(time).map(|due| self.began + due);
+        if status.has_lease && !(state.is_quick && state.scheduler.running() > 0) {
+            self.wake(state);
+        }
+        Ok(again?.into_iter().chain(retry).min())
+    }
+
+    /// Returns false if the record's partition is full now.
+    fn admit(&self, state: &mut State, slot: SlotId, record: ConsumedRecord, time: Duration) -> bool {
+        let id = TopicIdPartition {
+            topic_id: record.topic_id,
+            partition: PartitionIndex(record.partition),
+        };
+        let source = match state.sources.get_mut(&id) {
+            Some(source) if record.ticket.is_of(&source.grant) => source,
+            _ => {
+                state.scheduler.lose(id);
+                let source = Source {
+                    topic: record.topic.clone(),
+                    slot,
+                    grant: record.ticket.grant().cloned().unwrap_or_default(),
+                    full_ticks: None,
+                };
+                state.sources.entry(id).insert_entry(source).into_mut()
+            }
+        };
+        let key = record
+            .key
+            .as_deref()
+            .filter(|_| self.policy.settings.order == Order::Key);
+        let (key, offset) = (key.map(|key| self.keys.hash_one(key)), Offset(record.offset));
+        let bytes = decoded_bytes(&record);
+        state.taken_bytes += bytes;
+        let entry = Entry {
+            record,
+            slot,
+            outputs: Vec::new(),
+            failure: None,
+            sweeps: 0,
+        };
+        let has_room = state
+            .scheduler
+            .admit(id, Job::new(offset, key, bytes, entry, time));
+        source.full_ticks = (!has_room).then_some(0);
+        has_room
+    }
+
+    /// Drops the records of the partitions that are leaving or lost.
+    fn follow(&self, state: &mut State, status: Status) {
+        if std::mem::replace(&mut state.departures, status.departures) == status.departures {
+            return;
+        }
+        state.sources.retain(|id, source| {
+            let is_lost = source.grant.ended.is_cancelled();
+            if is_lost {
+                state.scheduler.lose(*id);
+            } else if source.grant.is_leaving() {
+                state.scheduler.revoke(*id);
+            }
+            !is_lost
+        });
+    }
+
+    /// Wakes one more worker, who wakes the next, if there is a turn for it.
+    pub(super) fn wake(&self, state: &mut State) {
+        if state.idle_workers > 0 && !state.is_waking && state.scheduler.may_start() {
+            (state.is_waking, state.idle_workers) = (true, state.idle_workers - 1);
+            self.work.notify_one();
+        }
+    }
+
+    /// Ends a worker's turn, or notes that it was woken, and starts its next one. Without a turn,
+    /// the worker must wait for [`Self::work`].
+    pub(super) fn next(&self, mut ended: Option<(Work, Outcome)>) -> Option<Work> {
+        let now = Instant::now();
+        let (state, time) = (&mut *self.state.lock(), now - self.began);
+        let finished = ended.iter().filter(|(work, outcome)| {
+            *outcome == Outcome::Finished && state.scheduler.is_current(&work.turn)
+        });
+        let finished = finished.flat_map(|(work, _)| work.turn.jobs());
+        let status = self
+            .feed
+            .status(finished.map(|job| (job.value.slot, &job.value.record)), now);
+        self.follow(state, status);
+        match ended.take() {
+            Some((work, outcome)) => {
+                state.is_quick = now - work.started < QUICK;
+                self.end(state, work.turn, outcome, time);
+            }
+            None => state.is_waking = false,
+        }
+        let Some(turn) = state.scheduler.start(status.has_lease, time) else {
+            state.idle_workers += 1;
+            return None;
+        };
+        if !state.is_quick {
+            self.wake(state);
+        }
+        Some(Work {
+            turn,
+            started: now,
+            owes_wake: state.is_quick,
+        })
+    }
+
+    fn end(&self, state: &mut State, mut turn: Turn<Entry>, outcome: Outcome, time: Duration) {
+        let (id, entry) = (turn.partition, &mut turn.first.value);
+        match outcome {
+            Outcome::Finished | Outcome::Kept(_) if entry.failure.is_none() => {
+                state.stats.finished += 1 + turn.rest.len() as u64;
+            }
+            Outcome::Finished | Outcome::Kept(_) => {}
+            Outcome::Failed | Outcome::Blocked => {
+                if std::mem::replace(&mut entry.sweeps, 2) < 2 {
+                    entry.detach();
+                }
+            }
+        }
+        state.scheduler.end(turn, outcome, time);
+        if matches!(outcome, Outcome::Kept(_)) {
+            self.results.notify_one();
+        }
+        if outcome == Outcome::Failed || state.is_stopping {
+            self.news.notify_one();
+        }
+        if let Some(source) = state.sources.get_mut(&id) {
+            self.resume(&state.scheduler, id, source);
+        }
+    }
+
+    fn resume(&self, scheduler: &Scheduler<Entry>, id: TopicIdPartition, source: &mut Source) {
+        if source.full_ticks.take_if(|_| scheduler.wants_more(id)).is_some() {
+            self.feed.resume(source.slot);
+        }
+    }
+
+    /// Resumes the partitions that have room again, and stops fetching those that stay full.
+    pub(super) fn tick(&self, state: &mut State) {
+        let mut blocked = Vec::new();
+        for (id, source) in &mut state.sources {
+            self.resume(&state.scheduler, *id, source);
+            source.full_ticks = source.full_ticks.map(|ticks| ticks.saturating_add(1));
+            blocked.extend((source.full_ticks == Some(4)).then_some(source.slot));
+        }
+        if !blocked.is_empty() {
+            self.feed.pause(&blocked);
+        }
+        self.wake(state);
+    }
+
+    /// Removes the records whose outputs can be committed now.
+    pub(super) fn take_results(&self) -> Vec<Entry> {
+        let (state, now) = (&mut *self.state.lock(), Instant::now());
+        self.follow(state, self.feed.status([], now));
+        let results = state.scheduler.take_results();
+        for (id, source) in &mut state.sources {
+            self.resume(&state.scheduler, *id, source);
+        }
+        self.wake(state);
+        results
+    }
+
+    /// Lets no further record start. The first error is the runner's result.
+    pub(super) fn stop(&self, error: Option<Error>) {
+        let state = &mut *self.state.lock();
+        state.is_stopping = true;
+        state.error = state.error.take().or(error);
+        for id in state.sources.keys() {
+            state.scheduler.revoke(*id);
+        }
+        self.news.notify_one();
+    }
+}

@@ -1,0 +1,198 @@
+//! A task that runs a group's handler, one turn after another.
+
+use std::future::poll_fn;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tidelog_member::scheduler::{Job, Outcome};
+use tokio::time::Instant;
+
+use super::call::{self, place};
+use super::dead_letters;
+use super::input::Delivery;
+use super::pool::{Entry, GiveUp, LastFailure, Pool, Work};
+use crate::client::Client;
+use crate::error::{Error, ErrorKind};
+use crate::failure::Failure;
+use crate::producer::Producer;
+use crate::record::Record;
+
+/// The broker's default for the size of a batch. A larger output would abort every transaction.
+const MAX_OUTPUT_BYTES: usize = 1024 * 1024;
+/// Time for which a worker keeps its thread while its handlers never wait.
+const TIME_SLICE: Duration = Duration::from_millis(1);
+
+#[derive(Clone)]
+pub(super) struct Worker {
+    pub(super) client: Client,
+    pub(super) group: Arc<str>,
+    pub(super) pool: Arc<Pool>,
+    /// Sends dead letters, unless transactions do.
+    pub(super) producer: Option<Producer>,
+}
+
+impl Worker {
+    pub(super) async fn run<C, R>(self, handler: C)
+    where
+        C: FnOnce(Delivery, Vec<Delivery>) -> R + Clone + Send,
+        R: Future<Output = Result<Vec<Record>, Failure>> + Send,
+    {
+        let (mut ended, mut slice_began) = (None, None);
+        loop {
+            let Some(mut work) = self.pool.next(ended.take()) else {
+                slice_began = None;
+                self.pool.work.notified().await;
+                continue;
+            };
+            let (outcome, has_waited) = self.work(&mut work, handler.clone()).await;
+            let began = *slice_began.get_or_insert(work.started);
+            let is_due = !has_waited && work.started - began >= TIME_SLICE;
+            slice_began.take_if(|_| has_waited || is_due);
+            if is_due {
+                tokio::task::yield_now().await;
+            }
+            ended = Some((work, outcome));
+        }
+    }
+
+    /// Runs a turn. Also returns true if it had to wait.
+    async fn work<C, R>(&self, work: &mut Work, handler: C) -> (Outcome, bool)
+    where
+        C: FnOnce(Delivery, Vec<Delivery>) -> R + Send,
+        R: Future<Output = Result<Vec<Record>, Failure>> + Send,
+    {
+        let Work { turn, owes_wake, .. } = work;
+        let last = turn.first.value.failure.take();
+        if let Some(last) = last.filter(|last| last.dead_after.is_some()) {
+            self.pool.wake(&mut self.pool.state.lock());
+            return (Box::pin(self.bury(&mut turn.first, last)).await, true);
+        }
+        let delivery = |job: &Job<Entry>| Delivery::new(&job.value.record, job.failures + 1);
+        let (first, rest) = (delivery(&turn.first), turn.rest.iter().map(delivery).collect());
+        let span = call::span(&self.client, &self.group, &first, first.attempt());
+        let handling = async move { handler(first, rest).await };
+        let mut attempt = pin!(call::attempt(handling, span, self.pool.policy.limits.timeout));
+        let mut has_waited = false;
+        let result = poll_fn(|context| {
+            let polled = attempt.as_mut().poll(context);
+            if polled.is_pending() && !std::mem::replace(&mut has_waited, true) && *owes_wake {
+                self.pool.wake(&mut self.pool.state.lock());
+            }
+            polled
+        });
+        let outcome = match result.await.and_then(checked) {
+            Ok(outputs) => self.finished(&mut turn.first.value, outputs),
+            Err(failure) => Box::pin(self.failed(&mut turn.first, turn.rest.is_empty(), failure)).await,
+        };
+        (outcome, has_waited)
+    }
+
+    fn finished(&self, entry: &mut Entry, outputs: Vec<Record>) -> Outcome {
+        if self.pool.policy.transactional_id.is_none() {
+            return Outcome::Finished;
+        }
+        let bytes = outputs
+            .iter()
+            .map(|one| size_of::<Record>() + one.size_bytes())
+            .sum();
+        entry.outputs = outputs;
+        Outcome::Kept(bytes)
+    }
+
+    async fn failed(&self, job: &mut Job<Entry>, is_alone: bool, failure: Failure) -> Outcome {
+        let (policy, attempts) = (&self.pool.policy, job.failures + 1);
+        let is_last = failure.is_permanent() || policy.max_attempts.is_some_and(|max| attempts >= max);
+        let mut last = Box::new(LastFailure {
+            reason: failure.to_string(),
+            dead_after: None,
+        });
+        self.pool.state.lock().stats.failures += 1;
+        if !job.value.record.is_current() {
+            return Outcome::Failed;
+        }
+        let (record, group) = (place(&job.value.record), &*self.group);
+        let failed = format!("the handler has failed for {record} in attempt {attempts}: {failure}");
+        // A pattern may match the dead-letter topic, whose copies would then never end.
+        let has_copy =
+            (policy.dead_letters.as_deref()).is_some_and(|topic| topic != job.value.record.topic.as_str());
+        let outcome = match policy.give_up {
+            _ if !(is_last && is_alone) => {
+                self.warn(&format!("{failed}; it will be retried"));
+                Outcome::Failed
+            }
+            _ if has_copy => {
+                self.warn(&format!("{failed}; it becomes a dead letter"));
+                last.dead_after = Some(attempts);
+                return self.bury(job, last).await;
+            }
+            GiveUp::Skip => {
+                tracing::warn!(group, "{failed}; it is skipped");
+                self.pool.state.lock().stats.skipped += 1;
+                self.finished(&mut job.value, Vec::new())
+            }
+            GiveUp::Stop => {
+                let kind = ErrorKind::GaveUp;
+                self.pool.stop(Some(Error::new(
+                    kind,
+                    format!("group {group} has stopped, because {failed}"),
+                )));
+                Outcome::Blocked
+            }
+            GiveUp::Block => {
+                tracing::error!(group, "{failed}; {BLOCKED}");
+                Outcome::Blocked
+            }
+        };
+        job.value.failure = Some(last);
+        outcome
+    }
+
+    /// Finishes a record by its dead letter.
+    async fn bury(&self, job: &mut Job<Entry>, last: Box<LastFailure>) -> Outcome {
+        let topic = self.pool.policy.dead_letters.as_deref().unwrap_or_default();
+        let attempts = last.dead_after.unwrap_or_default();
+        let copy = dead_letters::copy(&job.value.record, (topic, &self.group), attempts, &last.reason);
+        job.value.failure = Some(last);
+        let outcome = match &self.producer {
+            None => self.finished(&mut job.value, vec![copy]),
+            Some(producer) => match producer.send(copy).await {
+                Ok(_) => Outcome::Finished,
+                Err(error) => {
+                    let record = place(&job.value.record);
+                    self.warn(&format!(
+                        "the dead letter of {record} was not stored: {error}; it will be retried"
+                    ));
+                    return Outcome::Failed;
+                }
+            },
+        };
+        self.pool.state.lock().stats.dead_letters += 1;
+        outcome
+    }
+
+    fn warn(&self, message: &str) {
+        let left_out = self.pool.state.lock().warnings.failure(Instant::now());
+        match left_out {
+            Some(other_failures) => tracing::warn!(group = &*self.group, other_failures, "{message}"),
+            None => tracing::debug!(group = &*self.group, "{message}"),
+        }
+    }
+}
+
+/// The end of a message about a blocked record.
+pub(super) const BLOCKED: &str = "the records that must follow it wait until the handler is mended and \
+                                  restarted; to go on without it, set `dead_letters` or `give_up`";
+
+fn checked(outputs: Vec<Record>) -> Result<Vec<Record>, Failure> {
+    match outputs
+        .iter()
+        .find(|output| output.size_bytes() > MAX_OUTPUT_BYTES)
+    {
+        Some(large) => Err(Failure::permanent(format!(
+            "its output for topic {} is larger than {MAX_OUTPUT_BYTES} bytes",
+            large.topic
+        ))),
+        None => Ok(outputs),
+    }
+}

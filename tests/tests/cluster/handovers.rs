@@ -1,0 +1,154 @@
+//! A rebalance waits for the records that a program holds, and offsets in its database stay exact.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use futures::StreamExt as _;
+use parking_lot::Mutex;
+use tidelog_client::consumer::{Assigned, GroupConsumerBuilder};
+use tidelog_client::{Client, Consumer, Delivery, NewTopic};
+use tidelog_tests::steps::transactions::{TIMEOUT, record, start};
+use tidelog_tests::wait;
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+
+/// A time for which a test holds a record, while its partition must not move.
+const LONG_WORK: Duration = Duration::from_secs(5);
+
+/// The next offset of each topic id and partition.
+type Database = Arc<Mutex<BTreeMap<(String, u32), u64>>>;
+
+async fn fill(client: &Client, count: u32) -> Result<()> {
+    client
+        .admin()
+        .create_topic(NewTopic::new("orders").partitions(2))
+        .await?;
+    let producer = client.producer().build().await?;
+    for number in 0..count {
+        drop(
+            producer
+                .enqueue(record("orders", "order").partition(number % 2))
+                .await?,
+        );
+    }
+    Ok(producer.flush().await?)
+}
+
+fn group(client: &Client) -> GroupConsumerBuilder {
+    client.group("payment").topics(["orders"])
+}
+
+fn with(client: &Client, database: &Database) -> GroupConsumerBuilder {
+    let database = Arc::clone(database);
+    let next = async move |at: Assigned| {
+        Ok(database
+            .lock()
+            .get(&(at.topic_id.to_string(), at.partition))
+            .copied())
+    };
+    group(client).offsets_from(next)
+}
+
+/// Returns the next record of a member, which stores its offset without any guard.
+async fn charge(member: &mut Consumer, database: &Database) -> Result<u64> {
+    let order = timeout(TIMEOUT, member.recv()).await??;
+    database
+        .lock()
+        .insert((order.topic_id.to_string(), order.partition), order.offset + 1);
+    Ok(order.offset)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn second_member_starts_behind_a_slow_batch_in_the_database() -> Result<()> {
+    let ((_cluster, client), database) = (start(1, &[]).await?, Database::default());
+    fill(&client, 4).await?;
+    let (mut first, mut held) = (with(&client, &database).build().await?, Vec::new());
+    while held.len() < 4 {
+        held.extend(first.recv_many(4).await?);
+    }
+    let mut second = with(&client, &database).build().await?;
+    ensure!(
+        timeout(LONG_WORK, second.recv()).await.is_err(),
+        "the partition has moved"
+    );
+    for order in &held {
+        database
+            .lock()
+            .insert((order.topic_id.to_string(), order.partition), order.offset + 1);
+    }
+    let producer = client.producer().build().await?;
+    first.close(TIMEOUT).await?;
+    producer.send(record("orders", "next").partition(0)).await?;
+    assert_eq!(charge(&mut second, &database).await?, 2);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn stored_offsets_do_not_skip_a_recreated_topic() -> Result<()> {
+    let ((_cluster, client), database) = (start(1, &[]).await?, Database::default());
+    let mut member = with(&client, &database).build().await?;
+    for count in [10, 16] {
+        fill(&client, count).await?;
+        let mut offsets = Vec::new();
+        for _ in 0..count {
+            offsets.push(charge(&mut member, &database).await?);
+        }
+        offsets.sort_unstable();
+        assert!(
+            offsets
+                .into_iter()
+                .eq((0..count).map(|number| u64::from(number / 2)))
+        );
+        client.admin().delete_topic("orders").await?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn record_of_a_stream_delays_a_rebalance_until_it_is_dropped() -> Result<()> {
+    let (_cluster, client) = start(1, &[]).await?;
+    fill(&client, 2).await?;
+    let first = group(&client).build().await?;
+    let take = || tokio::spawn(first.stream().into_future());
+    let (one, other) = (take(), take());
+    let held = [one.await?.0.unwrap()?, other.await?.0.unwrap()?];
+    let mut second = group(&client).build().await?;
+    ensure!(
+        timeout(LONG_WORK, second.recv()).await.is_err(),
+        "the partition has moved"
+    );
+    drop(held);
+    assert_eq!(timeout(TIMEOUT, second.recv()).await??.offset, 0);
+    let mut stream = first.stream();
+    first.close(TIMEOUT).await?;
+    assert!(stream.next().await.is_none());
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn handler_is_cancelled_when_its_handover_times_out() -> Result<()> {
+    let (_cluster, client) = start(1, &[]).await?;
+    fill(&client, 2).await?;
+    let (report, mut cancelled) = mpsc::channel(2);
+    let handler = async move |order: Delivery| {
+        order.cancelled().await;
+        Ok(report.send(order.partition).await?)
+    };
+    let runner = group(&client)
+        .handover_timeout(Duration::from_millis(100))
+        .concurrency(2);
+    let monitor = runner.monitor();
+    let running = tokio::spawn(runner.run(std::future::pending::<()>(), handler));
+    wait::until("both handlers", TIMEOUT, async || {
+        ensure!(monitor.stats().running == 2);
+        Ok(())
+    })
+    .await?;
+    let mut second = group(&client).build().await?;
+    let again = timeout(TIMEOUT, second.recv()).await??;
+    assert_eq!((cancelled.recv().await, again.offset), (Some(again.partition), 0));
+    running.abort();
+    Ok(())
+}
