@@ -68,6 +68,7 @@
 //!
 //! | name | shows |
 //! | --- | --- |
+//! | `shop` | three services with [`handler`]s: concurrent, with offsets in a database, and with transactions |
 //! | `order_service` | one publishing and three consuming services, which are scaled, killed and restarted; payment is a queue |
 //! | `graceful_shutdown` | shutdown on Ctrl-C or SIGTERM: nothing is lost, and partitions are handed over at once |
 //! | `dead_letter` | retries, and a dead-letter topic for records that cannot be processed |

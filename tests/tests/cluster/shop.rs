@@ -115,7 +115,7 @@ fn rows(database: &Path, table: &str) -> Result<Vec<(u32, String)>> {
 async fn each_order_takes_effect_once_and_in_order_for_its_customer() -> Result<()> {
     let mut cluster = Cluster::prepare(3, false, &[])?;
     for id in 1..=3 {
-        cluster.broker(id).set_env("TIDELOG_GROUPS__SESSION_MS", "10000");
+        cluster.broker(id).set_env("TIDELOG__GROUPS__SESSION_MS", "10000");
     }
     let cluster = cluster.started().await?;
     let mut shop = Shop {
@@ -182,7 +182,7 @@ async fn each_order_takes_effect_once_and_in_order_for_its_customer() -> Result<
         let offsets = shop.client.admin().group_offsets(group).await?;
         assert_eq!(
             offsets.iter().map(|one| one.offset).sum::<u64>(),
-            ORDERS.into(),
+            u64::from(ORDERS),
             "{group}"
         );
     }

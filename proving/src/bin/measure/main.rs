@@ -7,6 +7,7 @@ mod crowd;
 mod failover;
 mod footprint;
 mod growth;
+mod handler;
 mod kafka;
 mod kills;
 mod librdkafka;
@@ -161,6 +162,9 @@ enum Measurement {
     Sick(sick::Options),
     /// Whether floods on a healthy cluster move leaderships or shrink ISRs
     Steady(steady::Options),
+    /// The rate and the CPU of the Rust client's handlers, compared with `recv_many` and with
+    /// Confluent's parallel consumer
+    Handler(handler::Options),
     /// How soon a group's new member gets its first record, and the effect on the other members
     Rebalance {
         /// Number of joins
@@ -251,6 +255,7 @@ async fn run() -> Result<()> {
         Measurement::Routing(options) => queue::routing::measure(&options).await,
         Measurement::Backlog(options) => queue::backlog::measure(&options).await,
         Measurement::Rebalance { repetitions } => rebalance::measure(repetitions.into()).await,
+        Measurement::Handler(options) => handler::measure(&options).await,
         Measurement::Growth(options) => growth::measure(&options).await,
         Measurement::Kills(options) => kills::measure(&options).await,
         Measurement::Shapes(options) => shapes::measure(&options).await,
