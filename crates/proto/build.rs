@@ -9,10 +9,7 @@ const ROOT: &str = "../../proto";
 /// Windows.
 const LINK: &str = "schema";
 /// Messages that hold a secret. `src/secrets.rs` gives them a debug text without their fields.
-const WITH_SECRETS: [&str; 5] = [
-    ".tidelog.v1.ImportedUser",
-    ".tidelog.v1.UserPassword",
-    ".tidelog.v1.IssuedSecret",
+const WITH_SECRETS: [&str; 2] = [
     ".tidelog.storage.v1.VerifierRecord",
     ".tidelog.storage.v1.AccessKeyRecord",
 ];
@@ -40,7 +37,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let serves = std::env::var_os("CARGO_FEATURE_SERVER").is_some();
     tonic_prost_build::configure()
         .build_server(serves)
-        .codec_path("crate::codec::SizedCodec")
+        .codec_path("tidelog_api::codec::SizedCodec")
+        .extern_path(".tidelog.v1", "::tidelog_api::v1")
         // Payloads remain slices of the received frame instead of being copied.
         .bytes(".")
         .btree_map(".")

@@ -78,7 +78,9 @@ pub(crate) fn separate_builds() -> Result<()> {
     docs()?;
     // Lints and tests have the features of all crates, which hide those that a manifest lacks.
     step("the client's own features", || {
-        cargo(&["check", "--locked", "--package=tidelog-client"], &[])
+        let check = ["check", "--locked", "--package=tidelog-client"];
+        cargo(&check, &[])?;
+        cargo(&[&check[..], &["--no-default-features"]].concat(), &[])
     })?;
     step("the measurements' own features", || {
         cargo(&["check", "--locked", "--package=tidelog-proving", "--bins"], &[])

@@ -10,6 +10,7 @@ use std::process::Command;
 use anyhow::{Context, Result, bail};
 use serde_json::Value;
 
+use crate::run::output_of;
 use crate::sizes::sources;
 
 /// Crates that hold protocol rules and do no I/O.
@@ -61,7 +62,11 @@ const NOT_FOR_CLIENTS: &[&str] = &[
     "openraft",
     "x509-parser",
     "rcgen",
+    "protox",
 ];
+
+/// The most external crates that a user of the client builds, by the choice of features.
+const CLIENT_CRATES: [(&str, usize); 2] = [("--features=default", 100), ("--no-default-features", 75)];
 
 /// The crates that serve a protocol. Outside their tests they may use only the core's services.
 pub(crate) const FRONT_ENDS: &[&str] = &[
@@ -124,7 +129,8 @@ const MAY_NAME: &[(&str, &[&str])] = &[
             "amqp",
         ],
     ),
-    ("tidelog-proto", &["types"]),
+    ("tidelog-api", &["types"]),
+    ("tidelog-proto", &["api"]),
     ("tidelog-rocksdb-build", &[]),
     (
         "tidelog-storage",
@@ -255,7 +261,9 @@ const MAY_NAME: &[(&str, &[&str])] = &[
     ),
     (
         "tidelog-client",
-        &["types", "member", "producer", "record", "proto", "tls", "ports"],
+        &[
+            "types", "api", "member", "producer", "record", "proto", "tls", "ports",
+        ],
     ),
     ("tidelog-toolkit", &["types", "amqp", "client", "schema"]),
     ("tidelog-mirror", &["types", "record", "client", "tls"]),
@@ -326,6 +334,24 @@ pub(crate) fn check() -> Result<()> {
         wrong.extend(impurities(package, &tree(package)?));
     }
     wrong.extend(client_burdens(&tree("tidelog-client")?));
+    for (features, limit) in CLIENT_CRATES {
+        let words = [
+            "tree",
+            "--package=tidelog-client",
+            "--edges=normal,build",
+            features,
+        ];
+        let built = output_of(
+            env!("CARGO"),
+            &[&words[..], &["--prefix=none", "--locked"]].concat(),
+        )?;
+        let count = external_crates(&built);
+        if count > limit {
+            wrong.push(format!(
+                "tidelog-client builds {count} external crates with {features}, and may build {limit}"
+            ));
+        }
+    }
     wrong.extend(front_ends_past_services()?);
     wrong.extend(without_pure_settings(Path::new("."))?);
     if wrong.is_empty() {
@@ -401,6 +427,13 @@ fn impurities(package: &str, tree: &str) -> BTreeSet<String> {
         .collect()
 }
 
+/// Counts the crates of a `cargo tree` that are not ours. Each version counts once.
+fn external_crates(tree: &str) -> usize {
+    let external = tree.lines().filter(|line| !line.starts_with("tidelog-"));
+    let versions = external.map(|line| Vec::from_iter(line.split_whitespace().take(2)));
+    BTreeSet::from_iter(versions).len()
+}
+
 fn client_burdens(tree: &str) -> BTreeSet<String> {
     let burden = |line: &str| {
         // `cargo tree` marks repeated crates with "(*)".
@@ -410,7 +443,7 @@ fn client_burdens(tree: &str) -> BTreeSet<String> {
             return Some(format!("tidelog-client must not reach {name}"));
         }
         let features = line.rsplit(' ').next()?;
-        let serves = matches!(name, "hyper" | "tonic" | "tidelog-proto")
+        let serves = matches!(name, "hyper" | "tonic")
             && features
                 .split(',')
                 .any(|feature| matches!(feature, "server" | "router"));
@@ -505,6 +538,12 @@ impl Graph {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn each_version_of_an_external_crate_counts_once() {
+        let tree = "tidelog-client v1.1.0 (/a)\nsyn v2.0.1\nsyn v3.0.1\nsyn v2.0.1 (*)\nbytes v1.0.0\n";
+        assert_eq!(external_crates(tree), 3);
+    }
 
     #[test]
     fn impure_dependency_is_reported_at_any_depth() {

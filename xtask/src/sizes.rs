@@ -26,9 +26,11 @@ pub(crate) fn check() -> Result<()> {
     )
 }
 
-/// Every Rust file of the checkout.
+/// Every Rust file of the checkout that is not generated.
 pub(crate) fn sources() -> Result<Vec<PathBuf>> {
-    files("*.rs")
+    let mut all = files("*.rs")?;
+    all.retain(|path| !path.starts_with("crates/api/generated"));
+    Ok(all)
 }
 
 /// Returns the files that match a git pathspec: tracked files, and new files that git does not

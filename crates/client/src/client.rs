@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tidelog_record::Headers;
-use tidelog_tls::Identity;
 use tidelog_types::{BrokerId, ClusterId, HostPort, TopicId, TopicName, TopicPartition};
 use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
@@ -16,7 +15,7 @@ use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::connection::{Channel, Connections};
-use crate::connector::{Authorization, Credentials};
+use crate::connector::{Authorization, Credentials, Identity};
 use crate::error::{Error, ErrorKind, Result};
 use crate::metadata::{HomeCluster, LeaderHint, Metadata, TopicEntry};
 pub use crate::propagator::Propagator;

@@ -16,17 +16,17 @@ use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use futures::future::BoxFuture;
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use tidelog_proto::framing::SplitPrefixBody;
-use tidelog_proto::keys;
+use tidelog_api::framing::SplitPrefixBody;
+use tidelog_api::keys;
 use tidelog_types::advice::{Explanation, HasAdvice};
 use tidelog_types::{BrokerId, ClusterId, HostPort};
 use tokio::runtime::Handle;
 use tokio::time::Instant;
-use tonic::codegen::{Service, http};
 use tonic::transport::Endpoint;
 use tonic::{Code, Status};
+use tower_service::Service;
 
 use crate::connector::{Connector, Credentials, SecurityFailure};
 use crate::error::{Error, ErrorKind, Result};

@@ -1,27 +1,31 @@
 //! Opens the connections of a client that uses TLS, a password or a token.
 
+#[cfg(feature = "tls")]
+mod with_tls;
+#[cfg(not(feature = "tls"))]
+mod without_tls;
+
 use std::path::PathBuf;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::{fmt, io};
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD as BASE64;
-use futures::future::BoxFuture;
+use futures_util::future::BoxFuture;
+use http::{HeaderValue, Uri};
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
-use tidelog_tls::{ClientCerts, HookedStream, Identity, ReadHook, Stream, TlsFailure};
-use tokio::io::{AsyncRead, ReadBuf};
-use tonic::codegen::Service;
-use tonic::codegen::http::{HeaderValue, Uri};
+use tokio::net::TcpStream;
+use tower_service::Service;
 
+use self::tls::ClientCerts;
+pub(crate) use self::tls::Identity;
+#[cfg(feature = "tls")]
+use self::with_tls as tls;
+#[cfg(not(feature = "tls"))]
+use self::without_tls as tls;
 use crate::error::{Error, Result};
 use crate::tokens::Tokens;
-
-const NEEDS_TLS: &str = "TLS is required to send a password or token to another host; set TIDELOG_CERTS (in Rust, the client \
-     builder's `certs`) to the folder that contains the cluster's ca.crt";
 
 /// The value of an `authorization` header. Its debug text does not show it.
 #[derive(Clone)]
@@ -30,7 +34,10 @@ pub(crate) struct Authorization(String);
 impl Authorization {
     pub(crate) fn password(user: &str, password: &str) -> Self {
         let password = password.trim_end_matches(['\r', '\n']);
-        Self(format!("Basic {}", BASE64.encode(format!("{user}:{password}"))))
+        Self(format!(
+            "Basic {}",
+            crate::radix64::encode(format!("{user}:{password}").as_bytes())
+        ))
     }
 
     pub(crate) fn token(token: &str) -> Self {
@@ -60,7 +67,7 @@ impl Credentials {
         authorization: Option<Authorization>,
     ) -> Result<Self> {
         let certs = certs
-            .map(|(path, identity)| ClientCerts::load_with(&path, identity))
+            .map(|(path, identity)| tls::load(&path, identity))
             .transpose();
         let header = authorization
             .map(|value| HeaderValue::try_from(value.0))
@@ -72,9 +79,7 @@ impl Credentials {
             header.set_sensitive(true);
         }
         Ok(Self {
-            certs: certs
-                .map_err(|error| Error::invalid(error.to_string()))?
-                .map(Arc::new),
+            certs: certs?.map(Arc::new),
             header,
             tokens: None,
         })
@@ -103,7 +108,7 @@ impl Connector {
 }
 
 impl Service<Uri> for Connector {
-    type Response = TokioIo<HookedStream<FailureRecorder>>;
+    type Response = TokioIo<tls::Socket>;
     type Error = Box<dyn std::error::Error + Send + Sync>;
     type Future = BoxFuture<'static, Result<Self::Response, Self::Error>>;
 
@@ -117,36 +122,12 @@ impl Service<Uri> for Connector {
         Box::pin(async move {
             let connected = connecting.await.inspect_err(|_| *failure.lock() = None);
             let socket = connected?.into_inner();
-            let stream = match certs {
-                Some(certs) => certs.connect(address.host().unwrap_or_default(), socket).await,
-                None if socket.peer_addr()?.ip().to_canonical().is_loopback() => Ok(Stream::plain(socket)),
-                None => Err(TlsFailure::Refusal(NEEDS_TLS.to_owned())),
-            };
-            *failure.lock() = match &stream {
-                Err(refusal @ TlsFailure::Refusal(_)) => Some(refusal.to_string()),
-                // A hangup may be a broker that is just stopping, so it does not count as lasting.
-                Err(TlsFailure::Hangup) | Ok(_) => None,
-            };
-            let stream = stream?;
-            Ok(TokioIo::new(HookedStream::new(stream, FailureRecorder(failure))))
+            let stream = tls::secure(socket, address.host().unwrap_or_default(), certs, failure).await?;
+            Ok(TokioIo::new(stream))
         })
     }
 }
 
-/// Records why the broker refused a connection's certificate.
-pub(crate) struct FailureRecorder(SecurityFailure);
-
-impl ReadHook for FailureRecorder {
-    fn poll_read(
-        &mut self,
-        stream: Pin<&mut Stream>,
-        context: &mut Context<'_>,
-        into: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        let read = stream.poll_read(context, into);
-        if let Poll::Ready(Err(error)) = &read {
-            *self.0.lock() = TlsFailure::of_read(error).map(|failure| failure.to_string());
-        }
-        read
-    }
+fn is_loopback(socket: &TcpStream) -> io::Result<bool> {
+    Ok(socket.peer_addr()?.ip().to_canonical().is_loopback())
 }

@@ -51,7 +51,12 @@ pub(crate) async fn request_once<W: LeaderOperation>(
         parts.map(move |part| request_from_leader(client, address, part.to_vec(), within))
     });
     let pending: Vec<_> = pending.collect();
-    found.extend(futures::future::join_all(pending).await.into_iter().flatten());
+    found.extend(
+        futures_util::future::join_all(pending)
+            .await
+            .into_iter()
+            .flatten(),
+    );
     for answer in &found {
         if let Err(refusal) = &answer.outcome {
             let id = ids.get(&answer.partition).copied().flatten();

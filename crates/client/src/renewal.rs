@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures_util::future::join_all;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::connection::{Channel, Connections};

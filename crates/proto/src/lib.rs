@@ -1,12 +1,8 @@
-//! Generated gRPC and storage messages, and their conversions to domain types.
+//! Generated gRPC services, and the messages that only brokers use.
 //!
-//! - [`v1`]: the public API
+//! - [`v1`]: the services of the public API, beside its messages from `tidelog_api`
 //! - [`internal`]: the API between brokers
 //! - [`storage`]: on-disk formats, which allow only additive changes
-//! - [`convert`]: conversions, one module per message family
-//! - [`framing`]: message boundaries in a body
-//! - [`keys`]: keys of request and response metadata
-//! - [`older_brokers`]: values that older brokers send only as words
 //! - `weight`: the memory that a request will take once it is decoded
 //!
 //! Protobuf types appear only here and at the boundaries that `docs/internals/architecture.md`
@@ -23,6 +19,8 @@
     clippy::pedantic
 )]
 pub mod v1 {
+    pub use tidelog_api::v1::*;
+
     tonic::include_proto!("tidelog.v1");
 }
 
@@ -56,14 +54,11 @@ pub mod storage {
     }
 }
 
-mod codec;
-pub mod convert;
-pub mod framing;
-pub mod keys;
-pub mod older_brokers;
 mod secrets;
 #[cfg(feature = "server")]
 pub mod weight;
+
+pub use tidelog_api::{framing, keys, older_brokers};
 
 /// Compiled descriptors of all `.proto` files, served by gRPC reflection.
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));

@@ -13,9 +13,6 @@ macro_rules! without_fields {
 }
 
 without_fields!(
-    crate::v1::ImportedUser,
-    crate::v1::UserPassword,
-    crate::v1::IssuedSecret,
     crate::storage::v1::VerifierRecord,
     crate::storage::v1::AccessKeyRecord
 );

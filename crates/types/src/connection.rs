@@ -1,9 +1,8 @@
 //! A client's connection, as operators see it.
 
-use serde::Serialize;
-
 /// One open connection. The command line and the HTTP API show it as this JSON.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize))]
 pub struct ConnectionListing {
     /// The broker's id, a hyphen and a number.
     pub id: String,
@@ -32,7 +31,8 @@ pub struct ConnectionListing {
 }
 
 /// One AMQP channel.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize))]
 pub struct ChannelListing {
     /// The number that its client chose.
     pub number: u32,

@@ -1,9 +1,8 @@
 //! The use of a limit that callers share, as operators see it.
 
-use serde::Serialize;
-
 /// One shared limit of one broker. The command line and the HTTP API show it as this JSON.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize))]
 pub struct LimitUse {
     /// The name in `docs/reference/shared-limits.md`. It ends with `_bytes` if the amounts are
     /// bytes.
@@ -19,7 +18,8 @@ pub struct LimitUse {
 }
 
 /// A caller's part of a shared limit.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize))]
 pub struct LimitHolder {
     /// The label in the metrics, such as `user:ada`, or `hidden`.
     pub name: String,

@@ -4,7 +4,6 @@ use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use crate::names::string_like;
@@ -23,8 +22,9 @@ const MAX_PREFIX_BYTES: usize = 32;
 /// | local user | 1 to 128 of `[A-Za-z0-9._@-]` |
 /// | user of an identity provider | `PREFIX:NAME`, in printable ASCII without a space, `"`, `\` or `*` |
 /// | team, which is a provider's group | `team:NAME`, without a control character or `*` |
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(try_from = "String", into = "String")]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "serde", serde(try_from = "String", into = "String"))]
 pub struct UserName(Arc<str>);
 
 /// An error from parsing a user name.

@@ -4,9 +4,9 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures::future::{join_all, try_join_all};
-use tidelog_proto::v1;
-use tidelog_proto::v1::refill_partitions_response::Partition as Replica;
+use futures_util::future::{join_all, try_join_all};
+use tidelog_api::v1;
+use tidelog_api::v1::refill_partitions_response::Partition as Replica;
 use tidelog_types::bucket::RestorePoint;
 
 use super::Admin;

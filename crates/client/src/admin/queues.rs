@@ -26,7 +26,7 @@ impl Admin {
     /// group has the name.
     pub async fn create_queue(&self, queue: NewQueue) -> Result<QueueId> {
         // With the id, a broker recognizes the repetition of an attempt whose response was lost.
-        let id = QueueId(uuid::Builder::from_random_bytes(rand::random()).into_uuid());
+        let id = QueueId(uuid::Uuid::new_v4());
         let call = |channel, left| wire::create(channel, queue.clone(), id, left);
         self.call_any_broker(self.timeout, call).await?;
         Ok(id)

@@ -30,7 +30,7 @@ pub(crate) struct Retry {
     /// logged.
     warn_at: Option<Instant>,
     deadline: Instant,
-    pauses: backon::ExponentialBackoff,
+    pauses: crate::backoff::Delays,
 }
 
 impl Retry {

@@ -90,7 +90,7 @@ impl Admin {
             let found = wire::list_hanging(channel, self.timeout).await;
             found.map_err(|error| error.context(format!("broker {}", broker.broker_id)))
         });
-        let mut found = futures::future::try_join_all(calls).await?.concat();
+        let mut found = futures_util::future::try_join_all(calls).await?.concat();
         found.sort_by(|one, other| one.partition.cmp(&other.partition));
         Ok(found)
     }

@@ -32,6 +32,8 @@ pub(super) struct CorruptBatch {
     /// is.
     pub(super) at: Option<Offset>,
     pub(super) cause: String,
+    /// True if the batch is not damaged, but this program was built without its codec.
+    pub(super) lacks_codec: bool,
 }
 
 impl Buffer {
@@ -60,6 +62,7 @@ impl Buffer {
                 let damage = |error: tidelog_record::RecordError| CorruptBatch {
                     at: None,
                     cause: error.fact(),
+                    lacks_codec: false,
                 };
                 return Some(record.map(|record| (record, epoch)).map_err(damage));
             }
@@ -109,6 +112,10 @@ impl OpenBatch {
         let records = batch.open(DEFAULT_OPENED_BYTES).map_err(|error| CorruptBatch {
             at: Some(header.base_offset),
             cause: error.fact(),
+            lacks_codec: header
+                .attributes
+                .compression()
+                .is_some_and(|codec| !codec.is_built_in()),
         })?;
         Ok(Self {
             records: records.into_iter(),

@@ -5,7 +5,7 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::FutureExt;
+use futures_util::FutureExt;
 use tidelog_types::{PartitionIndex, TopicId, TopicName, TopicPartition};
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};

@@ -389,6 +389,12 @@ impl Slot {
         loop {
             let (record, epoch) = match self.buffer.next() {
                 Some(Ok(next)) => next,
+                Some(Err(unread)) if unread.lacks_codec => {
+                    self.drop_buffer();
+                    let place = format!("partition {} at offset {}", self.partition, self.position);
+                    self.fail(Error::invalid(unread.cause).context(place));
+                    return self.report_failure(now);
+                }
                 Some(Err(damage)) => {
                     self.corrupt(damage.at.unwrap_or(self.position), &damage.cause);
                     return self.report_failure(now);

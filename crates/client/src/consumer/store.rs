@@ -5,8 +5,8 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::BoxFuture;
-use futures::{FutureExt as _, StreamExt as _};
+use futures_util::future::BoxFuture;
+use futures_util::{FutureExt as _, StreamExt as _};
 use tidelog_types::{TopicId, TopicName};
 
 use super::committer::Committer;
@@ -77,7 +77,7 @@ impl Store {
                 async move { (id, read, looking.await) }
             });
             let mut results =
-                futures::stream::iter(lookups.collect::<Vec<_>>()).buffer_unordered(MAX_LOOKUPS);
+                futures_util::stream::iter(lookups.collect::<Vec<_>>()).buffer_unordered(MAX_LOOKUPS);
             let mut failed = None;
             while let Some((id, read, result)) = results.next().await {
                 match result {

@@ -5,8 +5,8 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use futures::stream::BoxStream;
-use futures::{Stream, StreamExt as _};
+use futures_util::stream::BoxStream;
+use futures_util::{Stream, StreamExt as _};
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
@@ -23,7 +23,7 @@ pub struct RecordStream {
 
 impl RecordStream {
     pub(super) fn new(shared: Arc<Shared>, tasks: Arc<Mutex<JoinSet<()>>>) -> Self {
-        let records = futures::stream::unfold(Some(shared), |shared| async move {
+        let records = futures_util::stream::unfold(Some(shared), |shared| async move {
             let shared = shared?;
             match shared.recv(false).await {
                 Err(_) if shared.is_closed() => None,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use futures::future::OptionFuture;
+use futures_util::future::OptionFuture;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::BoxFuture;
-use futures::stream::FuturesUnordered;
+use futures_util::future::BoxFuture;
+use futures_util::stream::FuturesUnordered;
 use tidelog_producer::Identity;
 use tokio::time::Instant;
 

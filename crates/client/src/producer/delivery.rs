@@ -435,7 +435,7 @@ mod tests {
         let mut settler = Settler::new(Arc::clone(&batch), Arc::clone(&room));
         settler.charge(70);
         let records = [0, 1].map(|delta| DeliveryFuture::new(Arc::clone(&batch), delta, 1000));
-        let waiting = tokio::spawn(futures::future::join_all(records));
+        let waiting = tokio::spawn(futures_util::future::join_all(records));
         tokio::task::yield_now().await;
         settler.settle(&Ok(40));
         let offsets = waiting
@@ -466,7 +466,7 @@ mod tests {
         let mut rest = Settler::new(Arc::clone(&batch), Arc::clone(&room));
         rest.charge(100);
         let records = (0..5).map(|delta| DeliveryFuture::new(Arc::clone(&batch), delta, 0));
-        let waiting = tokio::spawn(futures::future::join_all(records));
+        let waiting = tokio::spawn(futures_util::future::join_all(records));
         tokio::task::yield_now().await;
         let mut shares = rest.split(5, &[&[0, 1, 3], &[4]]);
         let refused = Err(Error::new(ErrorKind::InvalidArgument, "no key"));

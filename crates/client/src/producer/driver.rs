@@ -6,7 +6,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::StreamExt as _;
+use futures_util::StreamExt as _;
 use tidelog_producer::{Identity, SendQueue};
 use tokio::sync::mpsc;
 use tokio::time::Instant;

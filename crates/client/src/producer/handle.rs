@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use futures::future::{BoxFuture, FutureExt as _, TryFutureExt as _};
+use futures_util::future::{BoxFuture, FutureExt as _, TryFutureExt as _};
 use tidelog_record::HEADER_BYTES;
 use tidelog_types::{ErrorCode, TopicName};
 use tokio::sync::{SemaphorePermit, TryAcquireError};

@@ -4,8 +4,8 @@ use std::collections::{HashMap, VecDeque};
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
-use futures::FutureExt as _;
-use futures::future::Shared;
+use futures_util::FutureExt as _;
+use futures_util::future::Shared;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::Instant;

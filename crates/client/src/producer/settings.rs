@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use tidelog_producer::SendQueueSettings;
-use tidelog_record::{Compression, HEADER_BYTES};
+use tidelog_record::{Compression, CompressionError, HEADER_BYTES};
 use tidelog_types::limits::MAX_MAX_MESSAGE_BYTES;
 
 use super::topics::queue::BatchSettings;
@@ -64,6 +64,10 @@ impl Settings {
                 "idempotence requires acks from all in-sync replicas; use Acks::All, or \
                  enable_idempotence(false)",
             ));
+        }
+        if !self.compression.is_built_in() {
+            let codec = self.compression;
+            return Err(Error::invalid(CompressionError::NotBuiltIn { codec }.to_string()));
         }
         let in_flight_limit = if self.idempotent {
             MAX_IN_FLIGHT_IDEMPOTENT

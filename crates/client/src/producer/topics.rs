@@ -11,6 +11,7 @@ use tidelog_types::{PartitionIndex, TopicId, TopicName, TopicPartition, partitio
 
 use self::queue::{BatchSettings, PartitionQueue};
 use super::sticky::{Sticky, Turn};
+use crate::backoff::random;
 use crate::error::{Error, Result};
 use crate::metadata::{Metadata, Snapshot, no_such_partition, topic_deleted};
 use crate::record::Record;
@@ -283,10 +284,6 @@ fn has_leader(snapshot: &Snapshot, topic: &TopicName, id: TopicId, index: u32) -
         .entry(topic, id)
         .and_then(|entry| entry.partitions.get(index as usize))
         .is_some_and(|partition| partition.leader.is_some())
-}
-
-fn random(below: u32) -> u32 {
-    rand::random_range(0..below)
 }
 
 /// A partition's ability to accept records, best first.

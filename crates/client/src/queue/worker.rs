@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::{Stream, StreamExt as _};
+use futures_util::{Stream, StreamExt as _};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -108,7 +108,7 @@ impl Worker {
     /// Returns the messages as a stream, which holds a clone of the worker. It ends after its first
     /// error, since [`recv`](Self::recv) fails only for good.
     pub fn stream(&self) -> impl Stream<Item = Result<Message>> + Send + Unpin + use<> {
-        let messages = futures::stream::unfold(Some(self.clone()), async |worker| {
+        let messages = futures_util::stream::unfold(Some(self.clone()), async |worker| {
             let worker = worker?;
             let next = worker.recv().await;
             let worker = next.is_ok().then_some(worker);

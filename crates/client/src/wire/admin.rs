@@ -4,14 +4,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use tidelog_proto::v1;
-use tidelog_proto::v1::admin_client::AdminClient;
+use tidelog_api::v1;
 use tidelog_types::advice::Explanation;
 use tidelog_types::bucket::PartitionTiers;
 use tidelog_types::sickness::{Sickness, Stage, Symptom};
 use tidelog_types::{ClusterId, DirectoryId, TopicId};
 
-use super::{accepted, id_bytes, malformed, next_page, request, status_error};
+use super::{accepted, id_bytes, malformed, next_page, unary};
 use crate::admin_types::{
     BrokerDescription, BrokerFigures, BrokerReport, BrokerStanding, ClusterDescription, ConfigChange,
     ConfigSource, CreatedTopic, DeletedListing, DeletedTopic, NewPartitions, NewTopic, PartitionDescription,
@@ -20,18 +19,11 @@ use crate::admin_types::{
 use crate::connection::Channel;
 use crate::error::Result;
 
-pub(super) fn client(channel: Channel) -> AdminClient<Channel> {
-    AdminClient::new(channel).max_decoding_message_size(tidelog_types::limits::MAX_GRPC_MESSAGE_BYTES)
-}
-
 pub(crate) async fn list_unavailable(
     channel: Channel,
     timeout: Duration,
 ) -> Result<(Vec<UnavailablePartition>, Option<BrokerStanding>)> {
-    let result = client(channel)
-        .describe_cluster(request(v1::DescribeClusterRequest {}, timeout))
-        .await;
-    let response = result.map_err(|status| status_error(&status))?.into_inner();
+    let response = unary(channel, v1::DescribeClusterRequest {}, timeout).await?;
     let listed = response.unavailable.into_iter().map(|one| UnavailablePartition {
         topic: one.topic,
         partition: one.partition,
@@ -56,8 +48,7 @@ pub(crate) async fn create_topic(
         validate_only: topic.validate_only,
         timeout_ms: (wait.as_millis() as u32).max(1),
     };
-    let result = client(channel).create_topic(request(message, timeout)).await;
-    let response = result.map_err(|status| status_error(&status))?.into_inner();
+    let response = unary(channel, message, timeout).await?;
     accepted(response.error)?;
     let created = CreatedTopic {
         topic_id: TopicId::from_slice(&response.topic_id),
@@ -80,8 +71,7 @@ pub(crate) async fn delete_topic(
         topic_id,
         at_once: Some(at_once),
     };
-    let result = client(channel).delete_topic(request(message, timeout)).await;
-    let response = result.map_err(|status| status_error(&status))?.into_inner();
+    let response = unary(channel, message, timeout).await?;
     accepted(response.error)?;
     let deleted = DeletedTopic {
         topic_id: TopicId::from_slice(&response.topic_id),
@@ -104,8 +94,7 @@ pub(crate) async fn restore_topic(
         topic_id,
         new_name,
     };
-    let result = client(channel).restore_topic(request(message, timeout)).await;
-    let response = result.map_err(|status| status_error(&status))?.into_inner();
+    let response = unary(channel, message, timeout).await?;
     accepted(response.error)?;
     let id = TopicId::from_slice(&response.topic_id).ok_or_else(|| malformed("topic id"))?;
     Ok((response.name, id, response.metadata_index))
@@ -125,8 +114,7 @@ pub(crate) async fn add_partitions(
         validate_only: new.validate_only,
         force: new.force,
     };
-    let result = client(channel).add_partitions(request(message, timeout)).await;
-    let response = result.map_err(|status| status_error(&status))?.into_inner();
+    let response = unary(channel, message, timeout).await?;
     accepted(response.error)?;
     Ok(response.metadata_index)
 }
@@ -134,10 +122,7 @@ pub(crate) async fn add_partitions(
 /// Raises the cluster's feature level. Returns the new level, and the index of this change in the
 /// metadata log.
 pub(crate) async fn update_features(channel: Channel, timeout: Duration) -> Result<(u32, u64)> {
-    let result = client(channel)
-        .update_features(request(v1::UpdateFeaturesRequest {}, timeout))
-        .await;
-    let response = result.map_err(|status| status_error(&status))?.into_inner();
+    let response = unary(channel, v1::UpdateFeaturesRequest {}, timeout).await?;
     accepted(response.error)?;
     Ok((response.feature_level, response.metadata_index))
 }
@@ -162,10 +147,7 @@ pub(crate) async fn alter_topic_configs(
         remove: change.remove,
         validate_only: change.validate_only,
     };
-    let result = client(channel)
-        .alter_topic_configs(request(message, timeout))
-        .await;
-    let response = result.map_err(|status| status_error(&status))?.into_inner();
+    let response = unary(channel, message, timeout).await?;
     accepted(response.error)?;
     Ok(response.metadata_index)
 }
@@ -176,12 +158,10 @@ pub(crate) async fn describe_topic(
     timeout: Duration,
 ) -> Result<(TopicDescription, BTreeMap<u32, PartitionTiers>)> {
     let mut message = v1::DescribeTopicRequest { name, page: None };
-    let mut client = client(channel);
     let mut whole: Option<TopicDescription> = None;
     let mut tiers = BTreeMap::new();
     loop {
-        let result = client.describe_topic(request(message.clone(), timeout)).await;
-        let response = result.map_err(|status| status_error(&status))?.into_inner();
+        let response = unary(channel.clone(), message.clone(), timeout).await?;
         accepted(response.error)?;
         let topic_id = TopicId::from_slice(&response.topic_id).ok_or_else(|| malformed("topic id"))?;
         // The topic was recreated between two pages, so drop the old topic's pages.
@@ -237,10 +217,7 @@ pub(super) fn standing(proto: v1::BrokerStanding) -> BrokerStanding {
 
 /// Fetches the connected broker's description of itself.
 pub(crate) async fn describe_broker(channel: Channel, timeout: Duration) -> Result<BrokerReport> {
-    let result = client(channel)
-        .describe_broker(request(v1::DescribeBrokerRequest {}, timeout))
-        .await;
-    let response = result.map_err(|status| status_error(&status))?.into_inner();
+    let response = unary(channel, v1::DescribeBrokerRequest {}, timeout).await?;
     let troubles = response.to_troubles();
     let figures = BrokerFigures {
         broker_id: response.broker_id,
@@ -304,8 +281,7 @@ pub(crate) async fn list_topics(
         include_internal,
         deleted: false,
     };
-    let result = client(channel).list_topics(request(message, timeout)).await;
-    let response = result.map_err(|status| status_error(&status))?.into_inner();
+    let response = unary(channel, message, timeout).await?;
     let listing = |proto: v1::TopicSummary| {
         Ok(TopicListing {
             name: proto.name,
@@ -332,8 +308,7 @@ pub(crate) async fn list_deleted_topics(
         include_internal: false,
         deleted: true,
     };
-    let result = client(channel).list_topics(request(message, timeout)).await;
-    let response = result.map_err(|status| status_error(&status))?.into_inner();
+    let response = unary(channel, message, timeout).await?;
     let listing = |proto: v1::TopicSummary| {
         let (Some(deleted_ms), Some(restorable_until_ms)) = (proto.deleted_ms, proto.restorable_until_ms)
         else {
@@ -363,10 +338,7 @@ fn sick_broker(proto: &v1::SickBroker) -> Option<(u32, Sickness)> {
 }
 
 pub(crate) async fn describe_cluster(channel: Channel, timeout: Duration) -> Result<ClusterDescription> {
-    let result = client(channel)
-        .describe_cluster(request(v1::DescribeClusterRequest {}, timeout))
-        .await;
-    let response = result.map_err(|status| status_error(&status))?.into_inner();
+    let response = unary(channel, v1::DescribeClusterRequest {}, timeout).await?;
     let described = |proto: v1::BrokerDescription| BrokerDescription {
         broker_id: proto.broker_id,
         alive: proto.alive,

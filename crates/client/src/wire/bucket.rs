@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use tidelog_proto::v1;
+use tidelog_api::v1;
 use tidelog_types::bucket::RestorePoint;
 
-use super::admin::client;
-use super::{accepted, request, status_error};
+use super::{accepted, unary};
 use crate::connection::Channel;
 use crate::error::Result;
 
@@ -15,10 +14,7 @@ pub(crate) async fn check(
     channel: Channel,
     timeout: Duration,
 ) -> Result<BTreeMap<u32, Result<Duration, String>>> {
-    let result = client(channel)
-        .check_bucket(request(v1::CheckBucketRequest {}, timeout))
-        .await;
-    let response = result.map_err(|status| status_error(&status))?.into_inner();
+    let response = unary(channel, v1::CheckBucketRequest {}, timeout).await?;
     accepted(response.error)?;
     let checks = response.brokers.into_iter().map(|check| {
         let took = Duration::from_millis(check.took_ms);
@@ -28,18 +24,12 @@ pub(crate) async fn check(
 }
 
 pub(crate) async fn claim(channel: Channel, timeout: Duration) -> Result<bool> {
-    let result = client(channel)
-        .claim_bucket(request(v1::ClaimBucketRequest {}, timeout))
-        .await;
-    let response = result.map_err(|status| status_error(&status))?.into_inner();
+    let response = unary(channel, v1::ClaimBucketRequest {}, timeout).await?;
     accepted(response.error).map(|()| response.claimed)
 }
 
 pub(crate) async fn list_points(channel: Channel, timeout: Duration) -> Result<Vec<RestorePoint>> {
-    let result = client(channel)
-        .list_restore_points(request(v1::ListRestorePointsRequest {}, timeout))
-        .await;
-    let response = result.map_err(|status| status_error(&status))?.into_inner();
+    let response = unary(channel, v1::ListRestorePointsRequest {}, timeout).await?;
     accepted(response.error)?;
     Ok(response.points.into_iter().map(Into::into).collect())
 }
@@ -49,10 +39,7 @@ pub(crate) async fn create_topic(
     message: v1::CreateTopicFromPointRequest,
     timeout: Duration,
 ) -> Result<i64> {
-    let result = client(channel)
-        .create_topic_from_point(request(message, timeout))
-        .await;
-    let response = result.map_err(|status| status_error(&status))?.into_inner();
+    let response = unary(channel, message, timeout).await?;
     accepted(response.error).map(|()| response.point_ms)
 }
 
@@ -61,8 +48,7 @@ pub(crate) async fn refill(
     message: v1::RefillPartitionsRequest,
     timeout: Duration,
 ) -> Result<Vec<v1::refill_partitions_response::Partition>> {
-    let result = client(channel).refill_partitions(request(message, timeout)).await;
-    let response = result.map_err(|status| status_error(&status))?.into_inner();
+    let response = unary(channel, message, timeout).await?;
     accepted(response.error).map(|()| response.partitions)
 }
 
@@ -71,9 +57,6 @@ pub(crate) async fn resume_retention(
     dry_run: bool,
     timeout: Duration,
 ) -> Result<v1::ResumeRetentionResponse> {
-    let result = client(channel)
-        .resume_retention(request(v1::ResumeRetentionRequest { dry_run }, timeout))
-        .await;
-    let mut response = result.map_err(|status| status_error(&status))?.into_inner();
+    let mut response = unary(channel, v1::ResumeRetentionRequest { dry_run }, timeout).await?;
     accepted(response.error.take()).map(|()| response)
 }

@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
-use tidelog_proto::v1;
+use tidelog_api::v1;
 use tidelog_types::ConnectionListing;
 
-use super::admin::client;
-use super::{accepted, request, status_error};
+use super::{accepted, unary};
 use crate::connection::Channel;
 use crate::error::Result;
 
@@ -14,13 +13,10 @@ use crate::error::Result;
 const MAX_IDS: usize = 10_000;
 
 pub(crate) async fn list(channel: Channel, timeout: Duration) -> Result<Vec<ConnectionListing>> {
-    let (mut client, mut all, mut token) = (client(channel), Vec::new(), String::new());
+    let (mut all, mut token) = (Vec::new(), String::new());
     loop {
         let page = Some(v1::PageRequest { size: 0, token });
-        let result = client
-            .list_connections(request(v1::ListConnectionsRequest { page }, timeout))
-            .await;
-        let response = result.map_err(|status| status_error(&status))?.into_inner();
+        let response = unary(channel.clone(), v1::ListConnectionsRequest { page }, timeout).await?;
         accepted(response.error)?;
         all.extend(response.connections.into_iter().map(Into::into));
         token = response.next_token;
@@ -31,12 +27,9 @@ pub(crate) async fn list(channel: Channel, timeout: Duration) -> Result<Vec<Conn
 }
 
 pub(crate) async fn close(channel: Channel, ids: &[String], timeout: Duration) -> Result<u32> {
-    let (mut client, mut closed) = (client(channel), 0);
+    let mut closed = 0;
     for ids in ids.chunks(MAX_IDS).map(<[_]>::to_vec) {
-        let result = client
-            .close_connections(request(v1::CloseConnectionsRequest { ids }, timeout))
-            .await;
-        let response = result.map_err(|status| status_error(&status))?.into_inner();
+        let response = unary(channel.clone(), v1::CloseConnectionsRequest { ids }, timeout).await?;
         accepted(response.error)?;
         closed += response.closed;
     }

@@ -3,24 +3,19 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use tidelog_proto::v1;
-use tidelog_proto::v1::argument::Value;
-use tidelog_proto::v1::destination::Target;
-use tidelog_proto::v1::exchanges_client::ExchangesClient;
-use tidelog_proto::v1::list_bindings_request::End;
+use tidelog_api::v1;
+use tidelog_api::v1::argument::Value;
+use tidelog_api::v1::destination::Target;
+use tidelog_api::v1::list_bindings_request::End;
 use tidelog_types::ErrorCode;
 
-use super::{accepted, malformed, received, request};
+use super::{accepted, malformed, unary};
 use crate::admin_types::exchanges::{
     Argument, Arguments, BindingEnd, Destination, Exchange, ExchangeBinding, ExchangeDescription,
     ExchangeMessage, MessageRoute, Policy, QueueConsumer, QueueDeclaration, QueueUse,
 };
 use crate::connection::Channel;
 use crate::error::{Error, ErrorKind, Result};
-
-pub(super) fn client(channel: Channel) -> ExchangesClient<Channel> {
-    ExchangesClient::new(channel)
-}
 
 pub(super) fn page(size: u32, token: Option<&str>) -> v1::PageRequest {
     v1::PageRequest {
@@ -43,7 +38,7 @@ pub(crate) async fn list(
         vhost: vhost.to_owned(),
         page: Some(page(0, token)),
     };
-    let response = received(client(channel).list(request(message, timeout)).await)?;
+    let response = unary(channel, message, timeout).await?;
     accepted(response.error)?;
     let all: Result<Vec<_>> = response.exchanges.into_iter().map(description).collect();
     Ok((all?, next(response.next_token)))
@@ -59,7 +54,7 @@ pub(crate) async fn describe(
         vhost: vhost.to_owned(),
         exchange: exchange.to_owned(),
     };
-    let response = received(client(channel).describe(request(message, timeout)).await)?;
+    let response = unary(channel, message, timeout).await?;
     accepted(response.error)?;
     description(response.description.unwrap_or_default())
 }
@@ -79,7 +74,7 @@ pub(crate) async fn bindings(
         }),
         page: Some(page(size, token)),
     };
-    let response = received(client(channel).list_bindings(request(message, timeout)).await)?;
+    let response = unary(channel, message, timeout).await?;
     accepted(response.error)?;
     let all: Result<Vec<_>> = response.bindings.into_iter().map(listed_binding).collect();
     Ok((all?, next(response.next_token)))
@@ -97,7 +92,7 @@ pub(crate) async fn queue_use(
         queue: queue.to_owned(),
         page: Some(page(size, token)),
     };
-    let response = received(client(channel).describe_queue(request(message, timeout)).await)?;
+    let response = unary(channel, message, timeout).await?;
     accepted(response.error)?;
     let consumers = response.consumers.into_iter().map(|one| QueueConsumer {
         tag: one.tag,
@@ -132,7 +127,7 @@ pub(crate) async fn route(
         key: key.to_owned(),
         headers: encoded(headers),
     };
-    let response = received(client(channel).route(request(message, timeout)).await)?;
+    let response = unary(channel, message, timeout).await?;
     accepted(response.error)?;
     let queues: Result<Vec<_>> = response.queues.into_iter().map(destination).collect();
     Ok(MessageRoute {
@@ -170,7 +165,7 @@ pub(crate) async fn publish(
             error
         }
     };
-    let response = received(client(channel).publish(request(message, timeout)).await).map_err(|error| {
+    let response = unary(channel, message, timeout).await.map_err(|error| {
         let is_unknown = error.is_outcome_unknown();
         judge(error, is_unknown)
     })?;
@@ -195,7 +190,7 @@ pub(crate) async fn declare(channel: Channel, vhost: &str, new: &Exchange, timeo
             arguments: encoded(&texts.collect()),
         }),
     };
-    accepted(received(client(channel).declare(request(message, timeout)).await)?.error)
+    accepted(unary(channel, message, timeout).await?.error)
 }
 
 pub(crate) async fn delete(
@@ -210,7 +205,7 @@ pub(crate) async fn delete(
         exchange: exchange.to_owned(),
         if_unused,
     };
-    accepted(received(client(channel).delete(request(message, timeout)).await)?.error)
+    accepted(unary(channel, message, timeout).await?.error)
 }
 
 pub(crate) async fn bind(
@@ -220,7 +215,7 @@ pub(crate) async fn bind(
     timeout: Duration,
 ) -> Result<()> {
     let message = bind_request(vhost, binding);
-    accepted(received(client(channel).bind(request(message, timeout)).await)?.error)
+    accepted(unary(channel, message, timeout).await?.error)
 }
 
 pub(crate) async fn unbind(
@@ -229,8 +224,9 @@ pub(crate) async fn unbind(
     binding: &ExchangeBinding,
     timeout: Duration,
 ) -> Result<()> {
-    let message = bind_request(vhost, binding);
-    accepted(received(client(channel).unbind(request(message, timeout)).await)?.error)
+    let v1::BindRequest { vhost, binding } = bind_request(vhost, binding);
+    let message = v1::UnbindRequest { vhost, binding };
+    accepted(unary(channel, message, timeout).await?.error)
 }
 
 pub(crate) async fn declare_queue(
@@ -248,7 +244,7 @@ pub(crate) async fn declare_queue(
             arguments: encoded(&new.arguments),
         }),
     };
-    accepted(received(client(channel).declare_queue(request(message, timeout)).await)?.error)
+    accepted(unary(channel, message, timeout).await?.error)
 }
 
 pub(crate) async fn policies(
@@ -261,7 +257,7 @@ pub(crate) async fn policies(
         vhost: vhost.to_owned(),
         page: Some(page(0, token)),
     };
-    let response = received(client(channel).list_policies(request(message, timeout)).await)?;
+    let response = unary(channel, message, timeout).await?;
     accepted(response.error)?;
     let all = response.policies.into_iter().map(|one| Policy {
         name: one.name,
@@ -289,7 +285,7 @@ pub(crate) async fn set_policy(channel: Channel, vhost: &str, new: &Policy, time
             ..v1::Policy::default()
         }),
     };
-    accepted(received(client(channel).set_policy(request(message, timeout)).await)?.error)
+    accepted(unary(channel, message, timeout).await?.error)
 }
 
 pub(crate) async fn delete_policy(
@@ -303,7 +299,7 @@ pub(crate) async fn delete_policy(
         name: name.to_owned(),
         operator,
     };
-    accepted(received(client(channel).delete_policy(request(message, timeout)).await)?.error)
+    accepted(unary(channel, message, timeout).await?.error)
 }
 
 fn bind_request(vhost: &str, binding: &ExchangeBinding) -> v1::BindRequest {

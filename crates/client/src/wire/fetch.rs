@@ -4,14 +4,14 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use tidelog_proto::v1;
+use tidelog_api::v1;
 use tidelog_types::{Isolation, LeaderEpoch, Offset, TopicId, TopicPartition};
 use tokio::sync::mpsc;
 use tokio_stream::StreamExt;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
-use super::{RefusalWithHint, id_bytes, refused, status_error, topic_partition};
+use super::{RefusalWithHint, id_bytes, open_stream, refused, status_error, topic_partition};
 use crate::connection::Channel;
 use crate::error::Result;
 
@@ -84,9 +84,7 @@ pub(crate) async fn fetch_stream(
     fetches: mpsc::Receiver<FetchRequest>,
 ) -> Result<FetchResponses> {
     let requests = ReceiverStream::new(fetches).map(request);
-    let opened = super::log::client(channel).fetch_stream(requests).await;
-    let answers = opened.map_err(|status| status_error(&status))?.into_inner();
-    Ok(FetchResponses(answers))
+    Ok(FetchResponses(open_stream(channel, requests).await?))
 }
 
 fn request(fetch: FetchRequest) -> v1::FetchRequest {

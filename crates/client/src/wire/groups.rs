@@ -3,14 +3,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use tidelog_proto::v1;
+use tidelog_api::v1;
 use tidelog_types::{PartitionIndex, TopicId, TopicPartition};
 
 use super::session::{AssignedPartition, by_topic};
-use super::{
-    RefusalWithHint, accepted, groups_client, hint, id_bytes, malformed, next_page, request, status_error,
-    topic_partition,
-};
+use super::{RefusalWithHint, accepted, hint, id_bytes, malformed, next_page, topic_partition, unary};
 use crate::admin_types::{CommittedOffset, GroupDescription, GroupListing, GroupMember, WholeGroup};
 use crate::connection::Channel;
 use crate::error::{Error, Result};
@@ -28,12 +25,7 @@ pub(crate) async fn find_coordinator(
     let message = v1::FindCoordinatorRequest {
         group_ids: vec![group.to_owned()],
     };
-    let result = groups_client(channel)
-        .find_coordinator(request(message, timeout))
-        .await;
-    let response = result
-        .map_err(|status| RefusalWithHint::new(status_error(&status)))?
-        .into_inner();
+    let response = unary(channel, message, timeout).await?;
     let found = response.coordinators.into_iter().next();
     let found = found.ok_or_else(|| RefusalWithHint::new(malformed("coordinator")))?;
     if let Some(error) = found.error {
@@ -70,7 +62,7 @@ pub(crate) async fn commit(
     timeout: Duration,
 ) -> Result<Vec<(TopicPartition, Error)>, RefusalWithHint> {
     let message = commit_request(group, committer, offsets);
-    commit_failures(groups_client(channel).commit(request(message, timeout)).await)
+    commit_failures(unary(channel, message, timeout).await?)
 }
 
 pub(super) fn commit_request(
@@ -95,11 +87,8 @@ pub(super) fn commit_request(
 }
 
 pub(super) fn commit_failures(
-    result: Result<tonic::Response<v1::CommitResponse>, tonic::Status>,
+    response: v1::CommitResponse,
 ) -> Result<Vec<(TopicPartition, Error)>, RefusalWithHint> {
-    let response = result
-        .map_err(|status| RefusalWithHint::new(status_error(&status)))?
-        .into_inner();
     if let Some(error) = response.error {
         return Err(error.into());
     }
@@ -144,13 +133,9 @@ pub(crate) async fn offsets(
         partitions: by_topic(of),
         page: None,
     };
-    let mut client = groups_client(channel);
     let mut offsets = GroupOffsets::default();
     loop {
-        let result = client.offsets(request(message.clone(), timeout)).await;
-        let response = result
-            .map_err(|status| RefusalWithHint::new(status_error(&status)))?
-            .into_inner();
+        let response = unary(channel.clone(), message.clone(), timeout).await?;
         if let Some(error) = response.error {
             return Err(error.into());
         }
@@ -176,10 +161,7 @@ pub(crate) async fn list(
     timeout: Duration,
 ) -> Result<(Vec<GroupListing>, String)> {
     let page = Some(v1::PageRequest { size: 0, token });
-    let result = groups_client(channel)
-        .list(request(v1::ListGroupsRequest { page }, timeout))
-        .await;
-    let response = result.map_err(|status| status_error(&status))?.into_inner();
+    let response = unary(channel, v1::ListGroupsRequest { page }, timeout).await?;
     accepted(response.error)?;
     let listing = |proto: v1::GroupSummary| GroupListing {
         group_id: proto.group_id,
@@ -201,13 +183,9 @@ pub(crate) async fn describe(
         group_id: group.to_owned(),
         page: None,
     };
-    let mut client = groups_client(channel);
     let mut whole: Option<v1::DescribeGroupResponse> = None;
     loop {
-        let result = client.describe(request(message.clone(), timeout)).await;
-        let mut response = result
-            .map_err(|status| RefusalWithHint::new(status_error(&status)))?
-            .into_inner();
+        let mut response = unary(channel.clone(), message.clone(), timeout).await?;
         if let Some(error) = response.error {
             return Err(error.into());
         }
@@ -262,10 +240,7 @@ pub(crate) async fn delete(channel: Channel, group: &str, timeout: Duration) -> 
     let message = v1::DeleteGroupRequest {
         group_id: group.to_owned(),
     };
-    let result = groups_client(channel).delete(request(message, timeout)).await;
-    let response = result
-        .map_err(|status| RefusalWithHint::new(status_error(&status)))?
-        .into_inner();
+    let response = unary(channel, message, timeout).await?;
     response.error.map_or(Ok(()), |error| Err(error.into()))
 }
 

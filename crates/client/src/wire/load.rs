@@ -3,10 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use tidelog_proto::v1;
+use tidelog_api::v1;
 
-use super::admin::client;
-use super::{request, status_error};
+use super::unary;
 use crate::admin_types::load::{BrokerLoad, GroupLoad, HistoryQuery, LoadHistory, TopicLag, TopicLoad};
 use crate::connection::Channel;
 use crate::error::Result;
@@ -17,10 +16,12 @@ pub(crate) async fn load(channel: Channel, only: Option<&str>, timeout: Duration
     loop {
         let page = Some(v1::PageRequest { size: 0, token });
         let group_id = only.map(str::to_owned);
-        let result = client(channel.clone())
-            .describe_load(request(v1::DescribeLoadRequest { group_id, page }, timeout))
-            .await;
-        let response = result.map_err(|status| status_error(&status))?.into_inner();
+        let response = unary(
+            channel.clone(),
+            v1::DescribeLoadRequest { group_id, page },
+            timeout,
+        )
+        .await?;
         load.broker_id = response.broker_id;
         load.groups_loading |= response.groups_loading;
         load.may_describe_cluster = response.may_describe_cluster;
@@ -59,24 +60,19 @@ fn group(group: v1::GroupLoad) -> GroupLoad {
 }
 
 pub(crate) async fn listeners(channel: Channel, timeout: Duration) -> Result<BTreeMap<String, u64>> {
-    let result = client(channel)
-        .describe_broker(request(v1::DescribeBrokerRequest {}, timeout))
-        .await;
-    Ok(result
-        .map_err(|status| status_error(&status))?
-        .into_inner()
+    Ok(unary(channel, v1::DescribeBrokerRequest {}, timeout)
+        .await?
         .listener_connections)
 }
 
 pub(crate) async fn history(channel: Channel, query: HistoryQuery, timeout: Duration) -> Result<LoadHistory> {
     let HistoryQuery { day, topics, groups } = query;
-    let result = client(channel)
-        .describe_history(request(
-            v1::DescribeHistoryRequest { day, topics, groups },
-            timeout,
-        ))
-        .await;
-    let response = result.map_err(|status| status_error(&status))?.into_inner();
+    let response = unary(
+        channel,
+        v1::DescribeHistoryRequest { day, topics, groups },
+        timeout,
+    )
+    .await?;
     let values = |all: Vec<v1::Series>| all.into_iter().map(|series| series.values).collect();
     Ok(LoadHistory {
         last_ms: response.last_ms,

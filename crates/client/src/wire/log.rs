@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
-use tidelog_proto::v1;
-use tidelog_proto::v1::log_client::LogClient;
+use tidelog_api::v1;
 use tidelog_types::{Isolation, LeaderEpoch, TopicId, TopicPartition};
 
-use super::{RefusalWithHint, id_bytes, refused, request, status_error, topic_partition};
+use super::{RefusalWithHint, id_bytes, refused, topic_partition, unary};
 use crate::connection::Channel;
 use crate::error::Result;
 use crate::offsets::{OffsetAt, PartitionOffset};
@@ -40,12 +39,6 @@ pub(crate) struct PartitionQuery<W> {
 pub(crate) struct PartitionResult<A> {
     pub(crate) partition: TopicPartition,
     pub(crate) outcome: Result<A, RefusalWithHint>,
-}
-
-pub(super) fn client(channel: Channel) -> LogClient<Channel> {
-    LogClient::new(channel)
-        .max_decoding_message_size(tidelog_types::limits::MAX_GRPC_MESSAGE_BYTES)
-        .max_encoding_message_size(tidelog_types::limits::MAX_GRPC_MESSAGE_BYTES)
 }
 
 /// Timeout for an offset lookup at one leader.
@@ -85,10 +78,7 @@ impl LeaderOperation for FindOffset {
             partitions: queries.into_iter().map(query).collect(),
             ..Default::default()
         };
-        let answer = client(channel)
-            .list_offsets(request(message, OFFSETS_TIMEOUT.min(within)))
-            .await;
-        let response = answer.map_err(|status| status_error(&status))?.into_inner();
+        let response = unary(channel, message, OFFSETS_TIMEOUT.min(within)).await?;
         let item = |item: v1::PartitionOffset| {
             Ok(PartitionResult {
                 partition: topic_partition(&item.topic, item.partition)?,
@@ -129,10 +119,7 @@ impl LeaderOperation for DeleteBefore {
             timeout_ms: wait.as_millis() as u32,
             partitions: queries.into_iter().map(wanted).collect(),
         };
-        let answer = client(channel)
-            .delete_records(request(message, within.min(DELETE_TIMEOUT + RESPONSE_MARGIN)))
-            .await;
-        let response = answer.map_err(|status| status_error(&status))?.into_inner();
+        let response = unary(channel, message, within.min(DELETE_TIMEOUT + RESPONSE_MARGIN)).await?;
         let item = |item: v1::PartitionDeleted| {
             Ok(PartitionResult {
                 partition: topic_partition(&item.topic, item.partition)?,
@@ -172,8 +159,7 @@ impl LeaderOperation for ReadAt {
             partitions: queries.into_iter().map(wanted).collect(),
             ..Default::default()
         };
-        let answer = client(channel).fetch(request(message, within)).await;
-        let response = answer.map_err(|status| status_error(&status))?.into_inner();
+        let response = unary(channel, message, within).await?;
         let item = |item: v1::PartitionFetched| {
             Ok(PartitionResult {
                 partition: topic_partition(&item.topic, item.partition)?,

@@ -3,13 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidelog_proto::v1;
-use tidelog_proto::v1::admin_client::AdminClient;
+use tidelog_api::v1;
 use tidelog_types::limits::MAX_TOPICS_PER_REQUEST;
 use tidelog_types::{BrokerId, ClusterId, LeaderEpoch, TopicId, TopicName};
 use tonic::Status;
 
-use super::{is_of_other_cluster, malformed, other_cluster, request, status_error};
+use super::{exchange, is_of_other_cluster, malformed, other_cluster, status_error};
 use crate::connection::Connections;
 use crate::error::{Error, ErrorKind, Result};
 use crate::metadata::{MetadataResponse, MetadataSource, PartitionLeader, TopicEntry, TopicUpdate};
@@ -31,11 +30,10 @@ impl MetadataSource for GrpcMetadataSource {
             min_metadata_index: min_index,
             page: None,
         };
-        let mut client = AdminClient::new(self.0.to(address)?)
-            .max_decoding_message_size(tidelog_types::limits::MAX_GRPC_MESSAGE_BYTES);
+        let channel = self.0.to(address)?;
         let mut earlier = Vec::new();
         loop {
-            let result = client.metadata(request(message.clone(), TIMEOUT)).await;
+            let result = exchange(channel.clone(), message.clone(), TIMEOUT).await?;
             let mut response = result.map_err(|status| request_error(&status))?.into_inner();
             super::accepted(response.error.take())?;
             // Each page may come from newer metadata than the previous page, so record each topic

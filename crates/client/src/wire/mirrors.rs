@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use tidelog_proto::v1;
-use tidelog_proto::v1::alter_mirror_request::Edit;
+use tidelog_api::v1;
+use tidelog_api::v1::alter_mirror_request::Edit;
 use tidelog_types::TopicId;
 
-use super::log::{self, LeaderOperation, PartitionQuery, PartitionResult};
-use super::{accepted, admin, id_bytes, malformed, refused, request, status_error, topic_partition};
+use super::log::{LeaderOperation, PartitionQuery, PartitionResult};
+use super::{accepted, id_bytes, malformed, refused, topic_partition, unary};
 use crate::admin_types::mirrors::{Mirror, MirrorChange, MirrorReport, MirrorTopic};
 use crate::connection::Channel;
 use crate::error::Result;
@@ -81,10 +81,7 @@ pub(crate) async fn alter(
         epoch,
         edit: Some(edit),
     };
-    let result = admin::client(channel)
-        .alter_mirror(request(message, timeout))
-        .await;
-    let response = result.map_err(|status| status_error(&status))?.into_inner();
+    let response = unary(channel, message, timeout).await?;
     accepted(response.error)?;
     Ok((
         mirror(response.mirror.unwrap_or_default())?,
@@ -103,10 +100,7 @@ pub(crate) async fn list(
         topics_of: topics_of.to_owned(),
         after: after.to_owned(),
     };
-    let result = admin::client(channel)
-        .list_mirrors(request(message, timeout))
-        .await;
-    let response = result.map_err(|status| status_error(&status))?.into_inner();
+    let response = unary(channel, message, timeout).await?;
     accepted(response.error)?;
     let topic = |topic: v1::MirrorTopic| {
         Ok(MirrorTopic {
@@ -193,19 +187,13 @@ impl LeaderOperation for CopyBatches {
                 start_offset: query.operation.start,
             });
         }
-        let result = log::client(channel).copy_batches(request(message, within)).await;
+        let response = unary(channel, message, within).await?;
         let item = |item: v1::PartitionCopied| {
             Ok(PartitionResult {
                 partition: topic_partition(&item.topic, item.partition)?,
                 outcome: refused(item.error).map(|()| item.end_offset),
             })
         };
-        result
-            .map_err(|status| status_error(&status))?
-            .into_inner()
-            .partitions
-            .into_iter()
-            .map(item)
-            .collect()
+        response.partitions.into_iter().map(item).collect()
     }
 }

@@ -26,31 +26,63 @@ use std::error::Error as _;
 use std::time::Duration;
 
 use bytes::Bytes;
-use tidelog_proto::v1::groups_client::GroupsClient;
-use tidelog_proto::{keys, older_brokers, v1};
+use futures_util::Stream;
+use http::uri::PathAndQuery;
+use tidelog_api::call::{Call, StreamCall};
+use tidelog_api::codec::SizedCodec;
+use tidelog_api::{keys, older_brokers, v1};
 use tidelog_types::advice::Explanation;
+use tidelog_types::limits::MAX_GRPC_MESSAGE_BYTES;
 use tidelog_types::{BrokerId, ErrorCode, LeaderEpoch, PartitionIndex, Refusal, TopicId, TopicPartition};
-use tonic::{Code, Request, Response, Status};
+use tonic::client::Grpc;
+use tonic::{Code, Request, Response, Status, Streaming};
 
 use crate::connection::{Channel, NoResponse};
 use crate::error::{Error, ErrorKind, Result, SecurityHint};
 use crate::metadata::LeaderHint;
 
-/// Builds a unary request. The timeout is sent to the broker and also enforced locally.
-pub(crate) fn request<T>(message: T, timeout: Duration) -> Request<T> {
+/// Makes one attempt at a call. The timeout is sent to the broker and also enforced locally. An
+/// error in the response stays there.
+pub(crate) async fn unary<R: Call>(channel: Channel, message: R, timeout: Duration) -> Result<R::Response> {
+    received(exchange(channel, message, timeout).await?)
+}
+
+/// Like [`unary`], but keeps the status of a call that was sent.
+async fn exchange<R: Call>(
+    channel: Channel,
+    message: R,
+    timeout: Duration,
+) -> Result<Result<Response<R::Response>, Status>> {
     let mut request = Request::new(message);
     request.set_timeout(timeout);
-    request
+    let (mut grpc, path) = (ready(channel).await?, PathAndQuery::from_static(R::PATH));
+    Ok(grpc.unary(request, path, SizedCodec::default()).await)
+}
+
+async fn open_stream<R: StreamCall>(
+    channel: Channel,
+    messages: impl Stream<Item = R> + Send + 'static,
+) -> Result<Streaming<R::Response>> {
+    let (mut grpc, path) = (ready(channel).await?, PathAndQuery::from_static(R::PATH));
+    received(
+        grpc.streaming(Request::new(messages), path, SizedCodec::default())
+            .await,
+    )
+}
+
+async fn ready(channel: Channel) -> Result<Grpc<Channel>> {
+    let mut grpc = Grpc::new(channel)
+        .max_decoding_message_size(MAX_GRPC_MESSAGE_BYTES)
+        .max_encoding_message_size(MAX_GRPC_MESSAGE_BYTES);
+    let readiness = grpc.ready().await;
+    readiness.map_err(|failure| failure.to_error(ErrorKind::Unreachable).unsent())?;
+    Ok(grpc)
 }
 
 fn received<T>(result: Result<Response<T>, Status>) -> Result<T> {
     result
         .map(Response::into_inner)
         .map_err(|status| status_error(&status))
-}
-
-fn groups_client(channel: Channel) -> GroupsClient<Channel> {
-    GroupsClient::new(channel).max_decoding_message_size(tidelog_types::limits::MAX_GRPC_MESSAGE_BYTES)
 }
 
 /// Returns the request for the next page, or `None` after the last page.

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use tidelog_proto::v1;
+use tidelog_api::v1;
 
-use super::admin::{client, standing};
-use super::{RefusalWithHint, accepted, next_page, request, status_error};
+use super::admin::standing;
+use super::{RefusalWithHint, accepted, next_page, unary};
 use crate::admin_types::moves::{
     BrokerPlacements, BrokerRole, CopyState, PartitionMove, Placement, Retirement,
 };
@@ -29,8 +29,7 @@ pub(crate) async fn start(
     let message = v1::MovePartitionsRequest {
         moves: moves.collect(),
     };
-    let result = client(channel).move_partitions(request(message, timeout)).await;
-    let response = result.map_err(|status| status_error(&status))?.into_inner();
+    let response = unary(channel, message, timeout).await?;
     accepted(response.error)?;
     let refused = response.refused.into_iter();
     let refused = refused.map(|(at, error)| (at as usize, RefusalWithHint::from(error).error));
@@ -43,8 +42,7 @@ pub(crate) async fn set_rate(
     timeout: Duration,
 ) -> Result<()> {
     let message = v1::SetMoveRateRequest { bytes_per_second };
-    let result = client(channel).set_move_rate(request(message, timeout)).await;
-    accepted(result.map_err(|status| status_error(&status))?.into_inner().error)
+    accepted(unary(channel, message, timeout).await?.error)
 }
 
 pub(crate) async fn retire(
@@ -57,14 +55,12 @@ pub(crate) async fn retire(
         broker_id,
         undo: !retiring,
     };
-    let result = client(channel).retire_broker(request(message, timeout)).await;
-    accepted(result.map_err(|status| status_error(&status))?.into_inner().error)
+    accepted(unary(channel, message, timeout).await?.error)
 }
 
 pub(crate) async fn set_voters(channel: Channel, broker_ids: Vec<u32>, timeout: Duration) -> Result<()> {
     let message = v1::SetVotersRequest { broker_ids };
-    let result = client(channel).set_voters(request(message, timeout)).await;
-    accepted(result.map_err(|status| status_error(&status))?.into_inner().error)
+    accepted(unary(channel, message, timeout).await?.error)
 }
 
 /// Fetches all pages. Each has the timeout.
@@ -77,10 +73,7 @@ pub(crate) async fn placements(
     loop {
         let is_first = page.is_none();
         let message = v1::ListPlacementsRequest { moving_only, page };
-        let result = client(channel.clone())
-            .list_placements(request(message, timeout))
-            .await;
-        let response = result.map_err(|status| status_error(&status))?.into_inner();
+        let response = unary(channel.clone(), message, timeout).await?;
         accepted(response.error)?;
         if is_first {
             all.metadata_index = response.metadata_index;

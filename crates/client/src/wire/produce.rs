@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use tidelog_api::v1;
 use tidelog_producer::Identity;
-use tidelog_proto::v1;
 use tidelog_types::{
     LeaderEpoch, Offset, ProducerStamp, RecordOffset, TopicId, TopicPartition, TransactionalId,
 };
@@ -13,7 +13,7 @@ use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
-use super::{RefusalWithHint, id_bytes, log, malformed, refused, request, status_error};
+use super::{RefusalWithHint, id_bytes, malformed, open_stream, refused, status_error, unary};
 use crate::acks::Acks;
 use crate::connection::Channel;
 use crate::error::{Error, Result};
@@ -61,9 +61,7 @@ pub(crate) async fn open(
         on_sent();
         message(request)
     });
-    let opened = log::client(channel).produce_stream(messages).await;
-    let answers = opened.map_err(|status| status_error(&status))?;
-    Ok(ProduceResponses(answers.into_inner()))
+    Ok(ProduceResponses(open_stream(channel, messages).await?))
 }
 
 impl ProduceResponses {
@@ -201,9 +199,8 @@ async fn produce_one(
         partitions: vec![part],
         ..Default::default()
     };
-    let response = log::client(channel).produce(request(message, timeout)).await;
-    let response = response.map_err(|status| RefusalWithHint::new(status_error(&status)))?;
-    let mut produced = response.into_inner().partitions.pop().ok_or_else(lacks_offsets)?;
+    let mut response = unary(channel, message, timeout).await?;
+    let mut produced = response.partitions.pop().ok_or_else(lacks_offsets)?;
     refused(produced.error.take())?;
     Ok(produced)
 }
@@ -236,10 +233,7 @@ pub(crate) async fn init_producer(
         producer_id: current.map(|identity| identity.id.0),
         producer_epoch: current.map(|identity| identity.epoch.0.into()),
     };
-    let result = log::client(channel)
-        .init_producer(request(message, timeout))
-        .await;
-    let answer = result.map_err(|status| status_error(&status))?.into_inner();
+    let answer = unary(channel, message, timeout).await?;
     super::accepted(answer.error)?;
     identity(answer.producer_id, answer.producer_epoch)
 }

@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
-use tidelog_proto::v1;
-use tidelog_proto::v1::queues_client::QueuesClient;
+use tidelog_api::v1;
 use tidelog_record::HeaderView;
 use tidelog_types::TopicName;
 
-use super::{RefusalWithHint, accepted, malformed, request, status_error};
+use super::{RefusalWithHint, accepted, malformed, unary};
 use crate::connection::Channel;
 use crate::error::{Error, Result};
 use crate::queue_types::{
@@ -19,10 +18,6 @@ const MAX_REASON_BYTES: usize = 256;
 
 /// The acknowledgements of one request that failed, by their index in it.
 pub(crate) type Failures = Vec<(usize, Error)>;
-
-pub(super) fn client(channel: Channel) -> QueuesClient<Channel> {
-    QueuesClient::new(channel).max_decoding_message_size(tidelog_types::limits::MAX_GRPC_MESSAGE_BYTES)
-}
 
 pub(crate) async fn receive(
     channel: Channel,
@@ -38,8 +33,7 @@ pub(crate) async fn receive(
         max_bytes: options.max_bytes,
         worker: options.worker,
     };
-    let result = client(channel).receive(request(message, timeout)).await;
-    let response = result.map_err(|status| status_error(&status))?.into_inner();
+    let response = unary(channel, message, timeout).await?;
     accepted(response.error)?;
     Ok(ReceivedMessages {
         messages: messages(response.messages)?,
@@ -57,8 +51,7 @@ pub(crate) async fn acknowledge(
         queue: queue.to_owned(),
         acknowledgements: all.into_iter().map(acknowledgement).collect(),
     };
-    let result = client(channel).acknowledge(request(message, timeout)).await;
-    let response = result.map_err(|status| status_error(&status))?.into_inner();
+    let response = unary(channel, message, timeout).await?;
     accepted(response.error)?;
     Ok(failures(response.failures))
 }

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use tidelog_proto::v1;
+use tidelog_api::v1;
 use tidelog_types::{ErrorCode, QueueId};
 
-use super::queue_messages::{client, hindrance, record};
-use super::{accepted, malformed, next_page, request, status_error};
+use super::queue_messages::{hindrance, record};
+use super::{accepted, malformed, next_page, unary};
 use crate::admin_types::queues::{
     DeadLetterPage, DeadLetterRoute, NewQueue, ParkingQueue, PeekPage, PeekState, QueueChange, QueueConfig,
     QueueCounts, QueueDeletion, QueueDescription, QueueDetails, QueueOverview, QueuePartition, QueueRates,
@@ -28,7 +28,7 @@ pub(crate) async fn create(channel: Channel, queue: NewQueue, id: QueueId, timeo
         create_dead_letters: queue.creates_dead_letters,
         queue_id: Bytes::copy_from_slice(id.as_bytes()),
     };
-    let response = body(client(channel.clone()).create(request(message, timeout)).await)?;
+    let response = unary(channel.clone(), message, timeout).await?;
     let Err(error) = accepted(response.error) else {
         return Ok(());
     };
@@ -61,13 +61,13 @@ pub(crate) async fn alter(
         remove: change.remove,
         create_dead_letters: change.creates_dead_letters,
     };
-    accepted(body(client(channel).alter(request(message, timeout)).await)?.error)
+    accepted(unary(channel, message, timeout).await?.error)
 }
 
 pub(crate) async fn describe(channel: Channel, queue: &str, timeout: Duration) -> Result<QueueDetails> {
     let queue = queue.to_owned();
     let message = v1::DescribeQueueRequest { queue };
-    let response = body(client(channel).describe(request(message, timeout)).await)?;
+    let response = unary(channel, message, timeout).await?;
     accepted(response.error)?;
     let partition = |proto: v1::QueuePartition| QueuePartition {
         topic: proto.topic,
@@ -148,7 +148,7 @@ pub(crate) async fn list(
         topic: topic.unwrap_or_default().to_owned(),
         names_only,
     };
-    let response = body(client(channel).list(request(message, timeout)).await)?;
+    let response = unary(channel, message, timeout).await?;
     accepted(response.error)?;
     let queues = response.queues.into_iter().map(overview);
     Ok((queues.collect::<Result<_>>()?, response.next_token))
@@ -166,7 +166,7 @@ pub(crate) async fn inspect(
         position: Some(position_request(position)),
         sqs_message_id: sqs_message_id.to_owned(),
     };
-    let response = body(client(channel.clone()).inspect(request(message, timeout)).await)?;
+    let response = unary(channel.clone(), message, timeout).await?;
     if let Err(error) = accepted(response.error) {
         if !sqs_message_id.is_empty() && is_too_old(channel, queue, &error, timeout).await {
             let text = "the broker is too old to find a message by its MessageId";
@@ -197,7 +197,7 @@ pub(crate) async fn locate(
             ..v1::Record::default()
         }),
     };
-    let response = body(client(channel).locate(request(message, timeout)).await)?;
+    let response = unary(channel, message, timeout).await?;
     accepted(response.error)?;
     Ok((response.topic, response.has_filter, response.now_ms))
 }
@@ -221,7 +221,7 @@ pub(crate) async fn peek(
         page: next_page(token.unwrap_or_default().to_owned()),
         states: states.iter().map(number).collect(),
     };
-    let response = body(client(channel).peek(request(message, timeout)).await)?;
+    let response = unary(channel, message, timeout).await?;
     accepted(response.error)?;
     Ok(PeekPage {
         messages: response.messages.into_iter().map(status).collect::<Result<_>>()?,
@@ -239,7 +239,7 @@ pub(crate) async fn free_locks(
         queue: queue.to_owned(),
         worker: worker.to_owned(),
     };
-    let response = body(client(channel).free_locks(request(message, timeout)).await)?;
+    let response = unary(channel, message, timeout).await?;
     accepted(response.error)?;
     Ok(response.freed)
 }
@@ -257,7 +257,7 @@ pub(crate) async fn dead_letters(
         reason: reason.to_owned(),
         parking_queue: parking.unwrap_or_default().to_owned(),
     };
-    let response = body(client(channel).list_dead_letters(request(message, timeout)).await)?;
+    let response = unary(channel, message, timeout).await?;
     accepted(response.error)?;
     // Older brokers ignore the reason.
     let chosen = response
@@ -286,16 +286,16 @@ pub(crate) async fn redrive(
         token: letter_token(parking, token),
         parking_queue: parking.unwrap_or_default().to_owned(),
     };
-    let response = body(match reason {
-        None => client(channel).redrive(request(message, timeout)).await,
+    let response = match reason {
+        None => unary(channel, message, timeout).await,
         Some(reason) => {
             let message = v1::RedriveByReasonRequest {
                 redrive: Some(message),
                 reason: reason.to_owned(),
             };
-            client(channel).redrive_by_reason(request(message, timeout)).await
+            unary(channel, message, timeout).await
         }
-    })?;
+    }?;
     accepted(response.error)?;
     Ok(RedriveStep {
         counts: RedriveCounts {
@@ -310,7 +310,7 @@ pub(crate) async fn redrive(
 pub(crate) async fn purge(channel: Channel, queue: &str, preview: bool, timeout: Duration) -> Result<u64> {
     let queue = queue.to_owned();
     let message = v1::PurgeQueueRequest { queue, preview };
-    let response = body(client(channel).purge(request(message, timeout)).await)?;
+    let response = unary(channel, message, timeout).await?;
     accepted(response.error)?;
     Ok(response.purged)
 }
@@ -323,19 +323,13 @@ pub(crate) async fn delete(
 ) -> Result<QueueDeletion> {
     let queue = queue.to_owned();
     let message = v1::DeleteQueueRequest { queue, with_own };
-    let response = body(client(channel).delete(request(message, timeout)).await)?;
+    let response = unary(channel, message, timeout).await?;
     accepted(response.error)?;
     Ok(QueueDeletion {
         deleted_topics: response.deleted_topics,
         kept_topics: response.kept_topics,
         deleted_dead_letter_queue: unless_empty(response.deleted_dead_letter_queue),
     })
-}
-
-fn body<T>(result: Result<tonic::Response<T>, tonic::Status>) -> Result<T> {
-    result
-        .map(tonic::Response::into_inner)
-        .map_err(|status| status_error(&status))
 }
 
 fn unless_empty(text: String) -> Option<String> {

@@ -2,24 +2,18 @@
 
 use std::time::Duration;
 
-use tidelog_proto::v1;
-use tidelog_proto::v1::get_schema_request::Key;
-use tidelog_proto::v1::schemas_client::SchemasClient;
+use tidelog_api::v1;
+use tidelog_api::v1::get_schema_request::Key;
 use tidelog_record::SchemaKey;
-use tidelog_types::limits::MAX_GRPC_MESSAGE_BYTES;
 use tidelog_types::{ErrorCode, SchemaGuid, SchemaId, SchemaReference, SchemaSettings, SchemaVersion};
 
-use super::{accepted, malformed, next_page, received, request};
+use super::{accepted, malformed, next_page, unary};
 use crate::admin_types::schemas::{
     KnownSchema, NewSchema, RegisteredSchema, Registration, ResolvedSchema, SchemaFilter, SchemaName,
     SubjectSettings, SubjectVersion,
 };
 use crate::connection::Channel;
 use crate::error::Result;
-
-fn client(channel: Channel) -> SchemasClient<Channel> {
-    SchemasClient::new(channel).max_decoding_message_size(MAX_GRPC_MESSAGE_BYTES)
-}
 
 pub(crate) async fn list(
     channel: Channel,
@@ -34,7 +28,7 @@ pub(crate) async fn list(
         with_text: filter.with_text,
         page: next_page(token),
     };
-    let response = received(client(channel).list(request(message, timeout)).await)?;
+    let response = unary(channel, message, timeout).await?;
     accepted(response.error)?;
     Ok((
         response
@@ -61,9 +55,7 @@ fn naming(name: &SchemaName) -> v1::GetSchemaRequest {
 }
 
 pub(crate) async fn get(channel: Channel, name: &SchemaName, timeout: Duration) -> Result<ResolvedSchema> {
-    resolved(received(
-        client(channel).get(request(naming(name), timeout)).await,
-    )?)
+    resolved(unary(channel, naming(name), timeout).await?)
 }
 
 pub(crate) async fn get_known(channel: Channel, name: &SchemaName, timeout: Duration) -> Result<KnownSchema> {
@@ -71,7 +63,7 @@ pub(crate) async fn get_known(channel: Channel, name: &SchemaName, timeout: Dura
         as_known: true,
         ..naming(name)
     };
-    let response = received(client(channel).get(request(message, timeout)).await)?;
+    let response = unary(channel, message, timeout).await?;
     let last_id = SchemaId(response.last_id);
     let unknown = [
         ErrorCode::UnknownSchema,
@@ -106,7 +98,7 @@ pub(crate) async fn get_for_codec(
         message: message.map(str::to_owned),
         ..naming(name)
     };
-    let mut response = received(client(channel).get(request(message, timeout)).await)?;
+    let mut response = unary(channel, message, timeout).await?;
     Ok(ForCodec {
         inlined: std::mem::take(&mut response.inlined),
         message_indexes: std::mem::take(&mut response.message_indexes),
@@ -115,9 +107,7 @@ pub(crate) async fn get_for_codec(
 }
 
 pub(crate) async fn register(channel: Channel, new: &NewSchema, timeout: Duration) -> Result<Registration> {
-    registration(received(
-        client(channel).register(request(new_schema(new), timeout)).await,
-    )?)
+    registration(unary(channel, new_schema(new), timeout).await?)
 }
 
 pub(crate) async fn check(
@@ -126,11 +116,7 @@ pub(crate) async fn check(
     timeout: Duration,
 ) -> Result<Registration> {
     let schemas = schemas.iter().map(new_schema).collect();
-    registration(received(
-        client(channel)
-            .check(request(v1::CheckSchemasRequest { schemas }, timeout))
-            .await,
-    )?)
+    registration(unary(channel, v1::CheckSchemasRequest { schemas }, timeout).await?)
 }
 
 pub(crate) async fn import(
@@ -146,7 +132,7 @@ pub(crate) async fn import(
         deleted,
         guid: new.guid.map_or_default(|guid| guid.as_bytes().to_vec().into()),
     };
-    registration(received(client(channel).import(request(message, timeout)).await)?)
+    registration(unary(channel, message, timeout).await?)
 }
 
 pub(crate) async fn delete(
@@ -160,7 +146,7 @@ pub(crate) async fn delete(
         version: version.map(|version| version.0),
         permanent,
     };
-    let response = received(client(channel).delete(request(message, timeout)).await)?;
+    let response = unary(channel, message, timeout).await?;
     accepted(response.error)?;
     Ok(response.versions.into_iter().map(SchemaVersion).collect())
 }
@@ -181,7 +167,7 @@ pub(crate) async fn configure(
             mode,
         }),
     };
-    let response = received(client(channel).configure(request(message, timeout)).await)?;
+    let response = unary(channel, message, timeout).await?;
     accepted(response.error)?;
     settings(
         response.own_settings.unwrap_or_default(),

@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
-use tidelog_proto::v1;
-use tidelog_proto::v1::security_change::Change as Kind;
-use tidelog_proto::v1::security_client::SecurityClient;
+use tidelog_api::v1;
+use tidelog_api::v1::security_change::Change as Kind;
 
-use super::{accepted, malformed, next_page, request, status_error};
+use super::{accepted, malformed, next_page, unary};
 use crate::admin_types::security::{
     AclNames, AclOperation, AclResource, AclRule, IssuedSecret, MissingRight, OwnRights, Password,
     QuotaListing, QuotaRate, RevokedCertificate, SecurityReceipt, TokenListing, UserListing,
@@ -138,10 +137,7 @@ pub(crate) async fn alter(
         changes: changes.collect(),
         ignore_missing,
     };
-    let result = SecurityClient::new(channel)
-        .alter(request(message, timeout))
-        .await;
-    let mut response = result.map_err(|status| status_error(&status))?.into_inner();
+    let mut response = unary(channel, message, timeout).await?;
     accepted(response.error)?;
     let issued = response.secrets.pop();
     let (secret, token) = issued
@@ -178,8 +174,7 @@ pub(crate) async fn list<T: ListEntry>(
         user: user.unwrap_or_default().to_owned(),
         page: next_page(token),
     };
-    let result = SecurityClient::new(channel).list(request(message, timeout)).await;
-    let mut response = result.map_err(|status| status_error(&status))?.into_inner();
+    let mut response = unary(channel, message, timeout).await?;
     accepted(response.error.take())?;
     let next_token = std::mem::take(&mut response.next_token);
     Ok((T::from_page(response)?, next_token))
@@ -258,9 +253,7 @@ impl ListEntry for RevokedCertificate {
 
 /// Fetches the rights that the connected broker's callers lacked.
 pub(crate) async fn refused(channel: Channel, timeout: Duration) -> Result<Vec<MissingRight>> {
-    let message = request(v1::RefusedRequest {}, timeout);
-    let result = SecurityClient::new(channel).refused(message).await;
-    let response = result.map_err(|status| status_error(&status))?.into_inner();
+    let response = unary(channel, v1::RefusedRequest {}, timeout).await?;
     accepted(response.error)?;
     let rights = response.rights.into_iter().map(|right| {
         Ok(MissingRight {
@@ -283,9 +276,7 @@ pub(crate) async fn rights(
     timeout: Duration,
 ) -> Result<OwnRights> {
     let [topic, group] = [topic, group].map(|name| name.unwrap_or_default().to_owned());
-    let message = request(v1::RightsRequest { topic, group }, timeout);
-    let result = SecurityClient::new(channel).rights(message).await;
-    let response = result.map_err(|status| status_error(&status))?.into_inner();
+    let response = unary(channel, v1::RightsRequest { topic, group }, timeout).await?;
     accepted(response.error)?;
     let known = |codes: Vec<i32>| codes.into_iter().filter_map(AclOperation::from_code).collect();
     Ok(OwnRights {

@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use tidelog_proto::v1;
+use tidelog_api::v1;
 use tidelog_types::{PartitionIndex, TopicId, TopicPartition};
 use tokio::sync::mpsc;
 use tokio_stream::StreamExt;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
-use super::{RefusalWithHint, groups_client, malformed, status_error};
+use super::{RefusalWithHint, malformed, open_stream, status_error};
 use crate::connection::Channel;
 use crate::error::Result;
 
@@ -111,10 +111,7 @@ impl Events {
 /// before receiving it.
 pub(crate) async fn session(channel: Channel, outgoing: mpsc::Receiver<MemberMessage>) -> Result<Events> {
     let requests = ReceiverStream::new(outgoing).map(request);
-    let opened = groups_client(channel).session(requests).await;
-    Ok(Events(
-        opened.map_err(|status| status_error(&status))?.into_inner(),
-    ))
+    Ok(Events(open_stream(channel, requests).await?))
 }
 
 fn request(outgoing: MemberMessage) -> v1::SessionRequest {

@@ -2,28 +2,15 @@
 
 use std::time::Duration;
 
+use tidelog_api::v1;
 use tidelog_producer::Identity;
-use tidelog_proto::v1;
-use tidelog_proto::v1::transactions_client::TransactionsClient;
 use tidelog_types::TopicPartition;
-use tidelog_types::limits::MAX_GRPC_MESSAGE_BYTES;
-use tonic::{Response, Status};
 
 use super::groups::{Committer, OffsetToCommit, commit_failures, commit_request, partitions};
-use super::{RefusalWithHint, accepted, malformed, refused, request, status_error, topic_partition};
+use super::{RefusalWithHint, accepted, malformed, refused, topic_partition, unary};
 use crate::admin_types::transactions::{HangingTransaction, TransactionDescription};
 use crate::connection::Channel;
 use crate::error::{Error, Result};
-
-fn client(channel: Channel) -> TransactionsClient<Channel> {
-    TransactionsClient::new(channel).max_decoding_message_size(MAX_GRPC_MESSAGE_BYTES)
-}
-
-fn received<T>(result: Result<Response<T>, Status>) -> Result<T, RefusalWithHint> {
-    result
-        .map(Response::into_inner)
-        .map_err(|status| RefusalWithHint::new(status_error(&status)))
-}
 
 fn producer(identity: Identity) -> v1::TransactionalProducer {
     v1::TransactionalProducer {
@@ -55,7 +42,7 @@ pub(crate) async fn init(
         transactional_id: id.to_owned(),
         timeout_ms: u32::try_from(open_for.as_millis()).unwrap_or(u32::MAX).max(1),
     };
-    next_producer(received(client(channel).init(request(message, timeout)).await)?)
+    next_producer(unary(channel, message, timeout).await?)
 }
 
 /// Commits or aborts, and returns the producer of the next transaction.
@@ -70,7 +57,7 @@ pub(crate) async fn end(
         producer: Some(producer(identity)),
         commit,
     };
-    next_producer(received(client(channel).end(request(message, timeout)).await)?)
+    next_producer(unary(channel, message, timeout).await?)
 }
 
 /// Adds a group's offsets to the transaction. Returns the partitions that were refused.
@@ -86,7 +73,7 @@ pub(crate) async fn commit_offsets(
         producer: Some(producer(identity)),
         commit: Some(commit_request(group, member, offsets)),
     };
-    commit_failures(client(channel).commit_offsets(request(message, timeout)).await)
+    commit_failures(unary(channel, message, timeout).await?)
 }
 
 /// Returns one page of ids and the next page's token, which is empty after the last page.
@@ -97,10 +84,7 @@ pub(crate) async fn list(
     timeout: Duration,
 ) -> Result<(Vec<TransactionDescription>, String)> {
     let page = Some(v1::PageRequest { size: 0, token });
-    let result = client(channel)
-        .list(request(v1::ListTransactionsRequest { all, page }, timeout))
-        .await;
-    let response = received(result).map_err(|refusal| refusal.error)?;
+    let response = unary(channel, v1::ListTransactionsRequest { all, page }, timeout).await?;
     accepted(response.error)?;
     let listed = response.transactions.into_iter().map(description);
     Ok((listed.collect::<Result<_>>()?, response.next_token))
@@ -111,23 +95,23 @@ pub(crate) async fn describe(
     id: &str,
     timeout: Duration,
 ) -> Result<TransactionDescription, RefusalWithHint> {
-    let response = received(client(channel).describe(request(naming(id), timeout)).await)?;
+    let response = unary(channel, naming(id), timeout).await?;
     refused(response.error)?;
     let found = response.transaction.ok_or_else(|| malformed("transaction"));
     found.and_then(description).map_err(RefusalWithHint::new)
 }
 
 pub(crate) async fn abort(channel: Channel, id: &str, timeout: Duration) -> Result<(), RefusalWithHint> {
-    refused(received(client(channel).abort(request(naming(id), timeout)).await)?.error)
+    let transactional_id = id.to_owned();
+    refused(
+        unary(channel, v1::AbortTransactionRequest { transactional_id }, timeout)
+            .await?
+            .error,
+    )
 }
 
 pub(crate) async fn list_hanging(channel: Channel, timeout: Duration) -> Result<Vec<HangingTransaction>> {
-    let result = client(channel)
-        .list_hanging(request(v1::ListHangingRequest {}, timeout))
-        .await;
-    received(result)
-        .and_then(hanging)
-        .map_err(|refusal| refusal.error)
+    hanging(unary(channel, v1::ListHangingRequest {}, timeout).await?).map_err(|refusal| refusal.error)
 }
 
 pub(crate) async fn abort_hanging(
@@ -139,9 +123,7 @@ pub(crate) async fn abort_hanging(
         topic: partition.topic.to_string(),
         partition: partition.partition.0,
     };
-    hanging(received(
-        client(channel).abort_hanging(request(message, timeout)).await,
-    )?)
+    hanging(unary(channel, message, timeout).await?)
 }
 
 fn hanging(response: v1::HangingResponse) -> Result<Vec<HangingTransaction>, RefusalWithHint> {

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use tidelog_proto::v1;
-use tidelog_proto::v1::list_bindings_request::End;
+use tidelog_api::v1;
+use tidelog_api::v1::list_bindings_request::End;
 
-use super::exchanges::{client, decoded, listed_binding, next, page};
-use super::{accepted, received, request};
+use super::exchanges::{decoded, listed_binding, next, page};
+use super::{accepted, unary};
 use crate::admin_types::exchanges::{ExchangeBinding, QueueDeclaration};
 use crate::admin_types::queues::QueueCounts;
 use crate::admin_types::vhosts::{VhostQueue, VhostQueueFigures};
@@ -26,7 +26,7 @@ pub(crate) async fn queues(
         page: Some(page(0, token)),
         queues: names.to_vec(),
     };
-    let response = received(client(channel).list_queues(request(message, timeout)).await)?;
+    let response = unary(channel, message, timeout).await?;
     accepted(response.error)?;
     let all = response.queues.into_iter().map(queue).collect();
     Ok((all, next(response.next_token)))
@@ -37,7 +37,7 @@ pub(crate) async fn purge(channel: Channel, vhost: &str, queue: &str, timeout: D
         vhost: vhost.to_owned(),
         queue: queue.to_owned(),
     };
-    accepted(received(client(channel).purge_queue(request(message, timeout)).await)?.error)
+    accepted(unary(channel, message, timeout).await?.error)
 }
 
 pub(crate) async fn delete(
@@ -53,7 +53,7 @@ pub(crate) async fn delete(
         if_unused,
         if_empty,
     };
-    accepted(received(client(channel).delete_queue(request(message, timeout)).await)?.error)
+    accepted(unary(channel, message, timeout).await?.error)
 }
 
 /// Returns a page of the bindings that lead to an exchange, or of all.
@@ -69,7 +69,7 @@ pub(crate) async fn bindings(
         end: Some(exchange.map_or(End::All(true), |name| End::ToExchange(name.to_owned()))),
         page: Some(page(0, token)),
     };
-    let response = received(client(channel).list_bindings(request(message, timeout)).await)?;
+    let response = unary(channel, message, timeout).await?;
     accepted(response.error)?;
     let all: Result<Vec<_>> = response.bindings.into_iter().map(listed_binding).collect();
     Ok((all?, next(response.next_token)))

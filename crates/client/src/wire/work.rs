@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use tidelog_proto::v1;
+use tidelog_api::v1;
 use tokio::sync::mpsc;
 use tokio_stream::StreamExt;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
-use super::queue_messages::{Failures, acknowledgement, client, failures, hindrance, messages, millis};
-use super::{RefusalWithHint, status_error};
+use super::queue_messages::{Failures, acknowledgement, failures, hindrance, messages, millis};
+use super::{RefusalWithHint, open_stream, status_error};
 use crate::connection::Channel;
 use crate::error::Result;
 use crate::queue_types::{Acknowledgement, Hindrance, QueueMessage};
@@ -86,10 +86,7 @@ pub(crate) async fn open(
         ..Default::default()
     };
     let requests = tokio_stream::once(first).chain(ReceiverStream::new(later).map(request));
-    let opened = client(channel).work(requests).await;
-    Ok(WorkEvents(
-        opened.map_err(|status| status_error(&status))?.into_inner(),
-    ))
+    Ok(WorkEvents(open_stream(channel, requests).await?))
 }
 
 fn request(request: WorkRequest) -> v1::WorkRequest {

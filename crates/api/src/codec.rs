@@ -6,8 +6,7 @@ use std::marker::PhantomData;
 
 use prost::Message;
 use tonic::Status;
-use tonic::codec::{BufferSettings, Codec, EncodeBuf, Encoder};
-use tonic_prost::ProstDecoder;
+use tonic::codec::{BufferSettings, Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 
 /// Each open call has a buffer for each direction. They begin with 1 KiB instead of tonic's 8, and
 /// small messages are still sent together up to 32 KiB.
@@ -16,9 +15,10 @@ fn buffers() -> BufferSettings {
 }
 
 /// Encodes `T` and decodes `U`.
-pub(crate) struct SizedCodec<T, U>(PhantomData<(T, U)>);
+pub struct SizedCodec<T, U>(PhantomData<(T, U)>);
 
-pub(crate) struct SizedEncoder<T>(PhantomData<T>);
+/// Encodes or decodes `T`.
+pub struct Coder<T>(PhantomData<T>);
 
 impl<T, U> Default for SizedCodec<T, U> {
     fn default() -> Self {
@@ -29,19 +29,19 @@ impl<T, U> Default for SizedCodec<T, U> {
 impl<T: Message + 'static, U: Message + Default + 'static> Codec for SizedCodec<T, U> {
     type Encode = T;
     type Decode = U;
-    type Encoder = SizedEncoder<T>;
-    type Decoder = ProstDecoder<U>;
+    type Encoder = Coder<T>;
+    type Decoder = Coder<U>;
 
     fn encoder(&mut self) -> Self::Encoder {
-        SizedEncoder(PhantomData)
+        Coder(PhantomData)
     }
 
     fn decoder(&mut self) -> Self::Decoder {
-        ProstDecoder::new(buffers())
+        Coder(PhantomData)
     }
 }
 
-impl<T: Message> Encoder for SizedEncoder<T> {
+impl<T: Message> Encoder for Coder<T> {
     type Item = T;
     type Error = Status;
 
@@ -54,5 +54,19 @@ impl<T: Message> Encoder for SizedEncoder<T> {
         message
             .encode(buffer)
             .map_err(|error| Status::internal(error.to_string()))
+    }
+}
+
+impl<U: Message + Default> Decoder for Coder<U> {
+    type Item = U;
+    type Error = Status;
+
+    fn buffer_settings(&self) -> BufferSettings {
+        buffers()
+    }
+
+    fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<U>, Status> {
+        let message = U::decode(buffer).map_err(|error| Status::internal(error.to_string()))?;
+        Ok(Some(message))
     }
 }

@@ -5,7 +5,7 @@ use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use http_body::{Body, Frame};
-use tonic::codegen::{BoxFuture, Service, http};
+use tower_service::Service;
 
 /// Frames smaller than this many bytes are not worth splitting.
 const LARGE_BYTES: usize = 8 * 1024;
@@ -118,7 +118,7 @@ where
 {
     type Response = http::Response<SplitPrefixBody<B>>;
     type Error = S::Error;
-    type Future = BoxFuture<Self::Response, S::Error>;
+    type Future = Pin<Box<dyn Future<Output = Result<Self::Response, S::Error>> + Send>>;
 
     fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
         self.0.poll_ready(context)
