@@ -12,7 +12,7 @@ use clap::{Args, ValueEnum};
 use crate::prerequisites::is_root;
 use crate::progress::timed;
 use crate::run::{ProgramArgs, absolute, build_folder, cargo_command, run, workspace_root};
-use crate::{compose, image, package, prerequisites, tools};
+use crate::{compose, image, package, prerequisites, releases, tools};
 
 const SCRIPT: &str = include_str!("../scripts/outside.sh");
 /// Timeout for one run of the script, in seconds.
@@ -20,6 +20,15 @@ const TIMEOUT_S: &str = "300";
 /// The page with the client's first program.
 const CLIENT_PAGE: &str = "docs/using/rust-client.md";
 const CLIENT: &str = "tidelog-client";
+/// The crates that the examples use beside the client.
+const FOR_EXAMPLES: &str = r#"prost = "0.14"
+serde = { version = "1", features = ["derive"] }
+serde_json = "1"
+tokio = { version = "1", features = ["full"] }
+tokio-util = "0.7"
+tracing = "0.1"
+tracing-subscriber = "0.3"
+"#;
 
 #[derive(Args, Default)]
 pub(crate) struct OutsideArgs {
@@ -42,6 +51,8 @@ enum Proof {
     Package,
     /// Build and run the example of docs/using/rust-client.md in a project of its own
     Client,
+    /// Compile the Rust programs of the newest release's manual and examples with today's client
+    Released,
     /// Run `cargo install --git`, which builds a program of its own
     Git,
     /// Run README's `docker compose` commands in a fresh clone without cargo, which needs root and
@@ -60,6 +71,7 @@ pub(crate) fn outside(args: &OutsideArgs) -> Result<()> {
         let (name, prove): (_, fn(&OutsideArgs, &Path) -> Result<()>) = match proof {
             Proof::Package => ("the Debian package", from_package),
             Proof::Client => ("the client as a git dependency", with_client),
+            Proof::Released => ("the client under released programs", with_released_programs),
             Proof::Git => ("cargo install --git", from_git),
             Proof::Compose => ("docker compose in a fresh clone", with_compose),
         };
@@ -122,13 +134,40 @@ fn with_client(args: &OutsideArgs, folder: &Path) -> Result<()> {
     )
 }
 
+fn with_released_programs(_: &OutsideArgs, folder: &Path) -> Result<()> {
+    let (sources, examples) = (tempfile::tempdir_in(folder)?, folder.join("examples"));
+    releases::export(releases::NEWEST, sources.path())?;
+    fs::rename(sources.path().join("crates/client/examples"), &examples)?;
+    for (name, page) in [("readme.rs", "README.md"), ("first.rs", CLIENT_PAGE)] {
+        let page = tools::read(&sources.path().join(page))?;
+        fs::write(
+            examples.join(name),
+            block(&page, "rust").context("a page lacks its program")?,
+        )?;
+    }
+    let client = format!(
+        "{CLIENT} = {{ git = {:?}, features = [\"avro\", \"protobuf\"] }}",
+        url()
+    );
+    let package = "[package]\nname = \"released\"\nedition = \"2024\"\n";
+    fs::write(
+        folder.join("Cargo.toml"),
+        format!("{package}\n[dependencies]\n{client}\n{FOR_EXAMPLES}"),
+    )?;
+    let mut check = users_cargo(folder)?;
+    check.args(["check", "--examples"]);
+    run(check, &format!("compiling the programs of {}", releases::NEWEST))
+}
+
+/// Returns a page's first block of code in a language.
+fn block<'a>(page: &'a str, language: &str) -> Option<&'a str> {
+    let (_, rest) = page.split_once(&format!("```{language}\n"))?;
+    Some(rest.split_once("```")?.0)
+}
+
 /// Returns the manifest and the program of the page's first example, with the client from `url`.
 fn project(page: &str, url: &str) -> Result<(String, String)> {
-    let block = |language: &str| {
-        let (_, rest) = page.split_once(&format!("```{language}\n"))?;
-        Some(rest.split_once("```")?.0)
-    };
-    let (dependencies, program) = (block("toml").zip(block("rust")))
+    let (dependencies, program) = (block(page, "toml").zip(block(page, "rust")))
         .with_context(|| format!("{CLIENT_PAGE} lacks a block of TOML or of Rust"))?;
     let own = (dependencies.lines().find(|line| line.starts_with(CLIENT)))
         .with_context(|| format!("the first block of TOML in {CLIENT_PAGE} lacks {CLIENT}"))?;

@@ -32,7 +32,7 @@ pub(crate) fn pin(args: &PinArgs) -> Result<()> {
 }
 
 /// Writes the sources of a revision into a folder.
-fn export(revision: &str, folder: &Path) -> Result<()> {
+pub(crate) fn export(revision: &str, folder: &Path) -> Result<()> {
     let mut export = Command::new("git");
     export
         .args(["archive", revision, "--output"])

@@ -12,8 +12,6 @@ use crate::steps::bucket::objects;
 pub(super) struct Item {
     /// The attributes without their brackets, such as `derive(Clone)`.
     pub attributes: Vec<String>,
-    /// True for a plain `pub`.
-    pub is_public: bool,
     /// The tokens between the visibility and the body.
     pub head: Vec<TokenTree>,
     /// The contents of the final braces.
@@ -31,10 +29,7 @@ impl Item {
                     rest
                 }
                 [word, TokenTree::Group(_), rest @ ..] if is(word, "pub") => rest,
-                [word, rest @ ..] if is(word, "pub") => {
-                    item.is_public = true;
-                    rest
-                }
+                [word, rest @ ..] if is(word, "pub") => rest,
                 [rest @ .., end] if is(end, ";") => rest,
                 _ => break,
             };
@@ -49,7 +44,7 @@ impl Item {
         self.head.get(index).map_or_default(ToString::to_string)
     }
 
-    pub(super) fn has(&self, attribute: &str) -> bool {
+    fn has(&self, attribute: &str) -> bool {
         self.attributes.iter().any(|one| one == attribute)
     }
 
@@ -101,25 +96,25 @@ pub(super) fn fields(stream: TokenStream) -> Vec<Item> {
 
 /// Counts angle brackets, which the tokenizer does not pair.
 #[derive(Default)]
-pub(super) struct AngleDepth {
+struct AngleDepth {
     depth: i32,
     follows_minus: bool,
 }
 
 impl AngleDepth {
     /// Takes the next token. Returns true if all brackets are closed after it.
-    pub(super) fn is_outside(&mut self, token: &TokenTree) -> bool {
+    fn is_outside(&mut self, token: &TokenTree) -> bool {
         self.depth += i32::from(is(token, "<")) - i32::from(is(token, ">") && !self.follows_minus);
         self.follows_minus = is(token, "-");
         self.depth == 0
     }
 }
 
-pub(super) fn is(token: &TokenTree, word: &str) -> bool {
+fn is(token: &TokenTree, word: &str) -> bool {
     !matches!(token, TokenTree::Group(_)) && token.to_string() == word
 }
 
-pub(super) fn inside(token: &TokenTree, delimiter: Delimiter) -> Option<TokenStream> {
+fn inside(token: &TokenTree, delimiter: Delimiter) -> Option<TokenStream> {
     match token {
         TokenTree::Group(group) if group.delimiter() == delimiter => Some(group.stream()),
         _ => None,

@@ -4,7 +4,6 @@
 //! `OWNER requires THING` states a duty of the user, such as a flag that must be given. It may
 //! vanish, but a released owner may not gain one. Every other line must stay.
 
-mod client;
 mod commands;
 mod http;
 mod items;
@@ -26,9 +25,8 @@ pub type Lines = BTreeSet<String>;
 const REQUIRES: &str = " requires ";
 
 /// Returns the named lists that need no cluster, from the program under test and its `sources`.
-pub fn declared(sources: &Path) -> Result<[(&'static str, Lines); 6]> {
+pub fn declared(sources: &Path) -> Result<[(&'static str, Lines); 5]> {
     Ok([
-        ("client", client::lines(sources)?),
         ("commands", commands::lines()?),
         ("configs", keys::configs(sources)?),
         ("errors", keys::errors(sources)?),
