@@ -12,7 +12,6 @@ use tidelog_types::{BrokerId, ClusterId, HostPort, TopicId, TopicName, TopicPart
 use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
-use tokio_util::task::AbortOnDropHandle;
 
 use crate::connection::{Channel, Connections};
 use crate::connector::{Authorization, Credentials, Identity};
@@ -21,7 +20,7 @@ use crate::metadata::{HomeCluster, LeaderHint, Metadata, TopicEntry};
 pub use crate::propagator::Propagator;
 use crate::record::Record;
 use crate::renewal;
-use crate::runtime::{self, OnDrop};
+use crate::runtime::{self, AbortOnDrop, OnDrop};
 use crate::tokens::{TokenSource, Tokens};
 use crate::wire::RefusalWithHint;
 use crate::wire::metadata::GrpcMetadataSource;
@@ -86,7 +85,7 @@ pub(crate) struct Inner {
     /// dropped.
     refresher: AbortHandle,
     /// The task that keeps the token fresh.
-    _renewal: Option<AbortOnDropHandle<()>>,
+    _renewal: Option<AbortOnDrop>,
 }
 
 impl Drop for Inner {
@@ -286,11 +285,14 @@ impl ClientBuilder {
     /// later ones.
     pub async fn connect(mut self) -> Result<Client> {
         let runtime = self.runtime.take().unwrap_or_else(runtime::for_client);
-        let connected = AbortOnDropHandle::new(runtime.spawn(self.start())).await;
-        connected.unwrap_or_else(|error| match error.try_into_panic() {
-            Ok(panic) => std::panic::resume_unwind(panic),
-            Err(_) => Err(runtime::ended()),
-        })
+        let connecting = runtime.spawn(self.start());
+        let _unless_awaited = AbortOnDrop(connecting.abort_handle());
+        connecting
+            .await
+            .unwrap_or_else(|error| match error.try_into_panic() {
+                Ok(panic) => std::panic::resume_unwind(panic),
+                Err(_) => Err(runtime::ended()),
+            })
     }
 
     /// Connects the client. This runs on the client's runtime.
@@ -326,7 +328,7 @@ impl ClientBuilder {
             metadata,
             coordinators: Mutex::default(),
             refresher: refresher.abort_handle(),
-            _renewal: renewing.map(AbortOnDropHandle::new),
+            _renewal: renewing.map(|task| AbortOnDrop(task.abort_handle())),
         };
         let client = Client {
             inner: Arc::new(inner),

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use tokio_util::task::AbortOnDropHandle;
 
 use crate::connection::{Channel, Connections};
+use crate::runtime::AbortOnDrop;
 use crate::tokens::Tokens;
 use crate::wire;
 
@@ -21,7 +21,7 @@ pub(crate) async fn run(tokens: Arc<Tokens>, connections: Arc<Connections>) {
     tokens.renew().await;
     loop {
         let showing = join_all(connections.channels().into_iter().map(show));
-        let _until_the_next = AbortOnDropHandle::new(tokio::spawn(showing));
+        let _until_the_next = AbortOnDrop(tokio::spawn(showing).abort_handle());
         tokens.renew().await;
     }
 }

@@ -51,6 +51,16 @@ impl<F: FnMut()> Drop for OnDrop<F> {
     }
 }
 
+/// Aborts a task when it is dropped.
+#[derive(Debug)]
+pub(crate) struct AbortOnDrop(pub(crate) tokio::task::AbortHandle);
+
+impl Drop for AbortOnDrop {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
 /// Lends the crate's runtime to a caller without one. A timer keeps the runtime of its creation.
 fn enter() -> Option<EnterGuard<'static>> {
     Handle::try_current().is_err().then(|| OWN.enter())

@@ -3,7 +3,7 @@
 //! 1. A partition's records are divided into *lanes*: one for all of them, one for each key, or
 //!    none. Only a lane's first record can start. It keeps its lane until it is finished.
 //! 2. Partitions take turns, and each starts its lowest offset first, so that commits follow soon.
-//! 3. A failed record waits for its retry, or for ever, without taking a place among those that run.
+//! 3. A failed record waits for its retry, or for ever, without taking a running one's place.
 //! 4. Once a partition is revoked, its running records may finish, but no other starts.
 //! 5. Once it is lost, their outcomes do not count. Their lanes stay busy until they end, because
 //!    the partition may come back.

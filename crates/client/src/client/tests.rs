@@ -142,8 +142,8 @@ async fn hooks_run_on_the_runtime_of_the_caller() {
 
 #[tokio::test]
 async fn producer_adds_the_trace_unless_the_record_has_one() {
-    struct Fixed(Arc<Mutex<Vec<String>>>);
-    impl Propagator for Fixed {
+    struct FixedTrace(Arc<Mutex<Vec<String>>>);
+    impl Propagator for FixedTrace {
         fn inject(&self, headers: &mut HashMap<String, String>) {
             headers.insert("traceparent".to_owned(), "current".to_owned());
         }
@@ -153,7 +153,7 @@ async fn producer_adds_the_trace_unless_the_record_has_one() {
         }
     }
     let (cluster, seen) = (FakeCluster::start(1, 1).await, Arc::default());
-    let builder = Client::builder([cluster.address(1)]).propagator(Fixed(Arc::clone(&seen)));
+    let builder = Client::builder([cluster.address(1)]).propagator(FixedTrace(Arc::clone(&seen)));
     let client = builder.connect().await.unwrap();
     let producer = client.producer().build().await.unwrap();
     producer.send(record()).await.unwrap();
