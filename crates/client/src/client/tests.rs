@@ -126,7 +126,7 @@ async fn hooks_run_on_the_runtime_of_the_caller() {
     struct Threads(tokio::sync::mpsc::UnboundedSender<std::thread::ThreadId>);
     impl crate::RebalanceListener for Threads {
         async fn assigned(&self, _: &[TopicPartition]) {
-            Box::pin(async { self.0.send(std::thread::current().id()).unwrap() })
+            self.0.send(std::thread::current().id()).unwrap();
         }
     }
     let mut cluster = FakeCluster::start(1, 1).await;
