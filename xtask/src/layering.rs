@@ -55,7 +55,6 @@ const NOT_FOR_CLIENTS: &[&str] = &[
     "axum-core",
     "matchit",
     "tower-http",
-    "signal-hook-registry",
     "tonic-health",
     "tonic-reflection",
     "rocksdb",
