@@ -40,7 +40,7 @@
  *   & Record<'mean_wait_ms' | 'max_wait_ms', number | null>} Rates
  */
 /** @typedef {Counts & {topic: string, partition: number, hindrance: Hindrance}} Partition */
-/** @typedef {{name: string, sessions: number, acquired: number}} Worker */
+/** @typedef {{name: string, sessions: number, acquired: number, drained: boolean}} Worker */
 
 /**
  * A queue as the API describes it, with the caller's rights on its first topic.

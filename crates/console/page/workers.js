@@ -9,6 +9,8 @@ import { mayWork } from './states.js';
 import { longTable } from './table.js';
 import { count, counted } from './text.js';
 
+const DRAINED = ' is drained for the last attempt of a message that may crash workers';
+
 /** @type {(page: Page, queue: string, worker: Worker) => Node} */
 const freeButton = (page, queue, { name, acquired }) => {
   const run = async () => {
@@ -33,7 +35,7 @@ export const workers = (page, queue) => {
   /** @type {(worker: Worker) => unknown[]} */
   const row = (one) =>
     [
-      one.name || quiet('unknown'),
+      [one.name || quiet('unknown'), one.drained && quiet(DRAINED)],
       count(one.sessions),
       count(one.acquired),
       one.acquired > 0 && freeButton(page, queue.name, one),

@@ -84,7 +84,7 @@ invariants! {
     Q6: "no record comes before it is visible",
     Q7: "with order per key, no record overtakes an open one of its key",
     Q8: "a dead record leaves its queue only after its copy is replicated",
-    Q9: "a record's last repetition is alone with its worker",
+    Q9: "a suspect record's last repetition is alone with its worker",
     Q10: "a message id is stored once in its window, and never refused for a record that was not stored",
     Q11: "in a healed cluster whose workers accept, only dead records remain",
     Q12: "retention by age deletes nothing that a holding queue has open, also after a redrive",

@@ -90,7 +90,7 @@ pub(crate) struct Index {
     pub(crate) holders: BTreeSet<(SessionId, Grant, Offset)>,
     /// The number of records on which each session holds a running lock.
     pub(crate) held: BTreeMap<SessionId, u64>,
-    /// Acquired for their last repetition.
+    /// Suspect, and acquired for their last repetition.
     pub(crate) last_holders: BTreeSet<(SessionId, Offset)>,
     pub(crate) user_locks: UserLocks,
     /// Not dead, by the key that orders them.
@@ -169,6 +169,7 @@ impl Index {
             (0, _) => Some(Attempt::First),
             (_, Some(0)) => None,
             _ if self.rules.is_quorum => Some(Attempt::Repeat),
+            (deliveries, _) if !state.is_suspect_after(deliveries) => Some(Attempt::Repeat),
             (_, Some(1)) if !mutant::is_on(Mutant::BatchLastDelivery) => Some(Attempt::Last),
             _ => Some(Attempt::Repeat),
         }
@@ -268,7 +269,7 @@ impl Index {
             }
             if is_acquired
                 && !self.rules.is_quorum
-                && state.deliveries > 1
+                && state.is_suspect_after(state.deliveries.saturating_sub(1))
                 && self.deliveries_left(state) == Some(0)
             {
                 put(&mut self.last_holders, (session, last), adds);

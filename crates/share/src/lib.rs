@@ -37,9 +37,10 @@
 //! - W2: A receipt is good until its record is given back or granted again, even after its lock has
 //!   ended. Accepting twice is a success.
 //! - W3: Locks belong to a session. One that ends late cannot release what its worker got since.
-//! - W4: A record's last repetition goes alone to a session that holds nothing else, so that a
-//!   record that kills its worker takes no other along. AMQP's consumers are exempt, because they
-//!   may wait for further records before they acknowledge any.
+//! - W4: A record is *suspect* if one of its deliveries ended without an outcome. Its last
+//!   repetition goes alone to a session that holds nothing else, so that a record that kills its
+//!   worker takes no other along. AMQP's consumers are exempt, because they may wait for further
+//!   records before they acknowledge any.
 //! - W5: A delivery that no worker saw does not count.
 //! - W6: A lock never ends early, not even if the next coordinator's clock is two minutes ahead.
 //!   It begins when it is replicated. Only an operator, or its user's deletion, ends it sooner.
@@ -93,7 +94,7 @@
 //! - Q6: No record comes before it is visible.
 //! - Q7: With order per key, no record overtakes an open one of its key.
 //! - Q8: A dead record leaves the list only after its copy is replicated.
-//! - Q9: A last repetition is alone with its worker, unless that is AMQP's.
+//! - Q9: A suspect record's last repetition is alone with its worker, unless that is AMQP's.
 //! - Q11: If workers accept what they get, only dead records remain.
 //! - Q12: `retention.ms` deletes nothing that a holding queue has open.
 //! - Q13: No grant passes over a record that it could take and that ranks higher.

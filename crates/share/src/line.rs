@@ -34,9 +34,10 @@ impl Lane {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Attempt {
     First,
-    /// After this one, at least one delivery is left.
+    /// After this one, a delivery is left, or workers have survived all earlier ones.
     Repeat,
-    /// The last repetition (W4). Tenants do not matter for it, so its lanes are those of tenant 0.
+    /// The last repetition of a suspect record (W4). Tenants do not matter for it, so its lanes are
+    /// those of tenant 0.
     Last,
 }
 

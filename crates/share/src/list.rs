@@ -178,7 +178,7 @@ impl List {
             .map(|(session, records)| (*session, *records))
     }
 
-    /// True if the session works on the last repetition of a record (W4).
+    /// True if the session works on the last repetition of a suspect record (W4).
     pub(crate) fn holds_last_chance(&self, session: SessionId) -> bool {
         let keys = (session, Offset::ZERO)..=(session, Offset::MAX);
         self.index.last_holders.range(keys).next().is_some()

@@ -128,6 +128,9 @@ pub struct State {
     pub expires_at_ms: Option<i64>,
     pub labels: Labels,
     pub deliveries: u32,
+    /// Number of the deliveries that a worker gave back itself, and so survived (W4). Older brokers
+    /// drop it, which errs on the safe side.
+    pub releases: u32,
     /// Time of the first delivery in milliseconds since 1970, or 0.
     pub first_delivery_ms: i64,
     /// The last hand-out. It stays after a release, so that repeating the release is no error.
@@ -304,6 +307,12 @@ impl State {
     /// True if a worker holds a running lock.
     pub fn is_acquired(&self, now: Duration) -> bool {
         self.dead.is_none() && self.holder.is_some() && self.visible.monotonic > now
+    }
+
+    /// True if one of the first `deliveries` ended without an outcome: the lock or the session
+    /// ended instead. The record may then be killing its workers (W4).
+    pub(crate) const fn is_suspect_after(&self, deliveries: u32) -> bool {
+        self.releases < deliveries
     }
 
     /// Returns why the record is dead, in its worker's words if there are any.

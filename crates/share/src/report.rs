@@ -107,6 +107,8 @@ pub struct WorkerReport {
     pub name: Arc<str>,
     pub sessions: u32,
     pub acquired: u64,
+    /// True if a session asks for records and gets none, because of a suspect record (W4).
+    pub is_drained: bool,
 }
 
 /// The numbers of records from which a queue's rates follow.

@@ -160,6 +160,7 @@ pub(super) fn description(one: &QueueDescription) -> v1::DescribeQueueResponse {
         name: worker.name.to_string(),
         sessions: worker.sessions,
         acquired: worker.acquired,
+        drained: worker.is_drained,
     });
     let configs = one.configs.iter().map(|config| v1::QueueConfig {
         name: config.name.to_owned(),

@@ -308,6 +308,8 @@ pub struct WorkerDescription {
     pub sessions: u32,
     /// Number of records that they hold.
     pub acquired: u64,
+    /// True if it gets no further messages until it holds none.
+    pub drained: bool,
 }
 
 /// One config of a queue.

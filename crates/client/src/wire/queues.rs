@@ -80,6 +80,7 @@ pub(crate) async fn describe(channel: Channel, queue: &str, timeout: Duration) -
     let worker = |proto: v1::QueueWorker| WorkerDescription {
         name: proto.name,
         sessions: proto.sessions,
+        drained: proto.drained,
         acquired: proto.acquired,
     };
     let config = |proto: v1::QueueConfig| QueueConfig {

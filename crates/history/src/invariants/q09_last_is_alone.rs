@@ -1,5 +1,6 @@
-//! Q9: a record's last repetition comes alone, to a session that holds nothing else, and that
-//! session gets nothing while it holds the record.
+//! Q9: a suspect record's last repetition comes alone, to a session that holds nothing else, and
+//! that session gets nothing while it holds the record. A record is suspect if an earlier delivery
+//! ended without an outcome.
 
 use super::{Check, Moment, Verdict};
 use crate::event::{Place, QueueEvent, Request, Session};
@@ -30,7 +31,13 @@ impl Check for LastIsAlone {
         });
         receipts.extend(messages.iter().map(|message| (message.place, *request)));
         held.extend(messages.iter().map(|message| (message.place, message.delivery)));
-        let is_last = |(_, count): &&(Place, u32)| *count > 1 && queue.rules.delivery_limit == Some(*count);
+        let is_last = |&&(place, count): &&(Place, u32)| {
+            let answered = |earlier| {
+                let mut all = queue.deliveries(place).iter();
+                all.any(|own| own.count == earlier && own.verdicts > 0)
+            };
+            queue.rules.delivery_limit == Some(count) && !(1..count).all(answered)
+        };
         match held.iter().find(is_last) {
             Some((place, _)) if held.len() > 1 => Err(format!(
                 "queue {} lets session {} hold {} records, among them the last repetition of {place}",

@@ -80,8 +80,10 @@ impl Builder<'_> {
                 changing.push((span, state));
             }
         }
-        for (span, state) in changing {
+        let releases = matches!(one.outcome, Outcome::Release { .. } | Outcome::Requeue);
+        for (span, mut state) in changing {
             if let Some(session) = state.holder.filter(|_| !renews) {
+                state.releases = state.releases.saturating_add(releases.into());
                 self.note(Note::Verdict(session));
             }
             self.apply_outcome(settings, one.partition, span, state, &one.outcome);

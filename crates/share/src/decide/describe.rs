@@ -7,6 +7,7 @@ use tidelog_cluster::queue::QueueSettings;
 use tidelog_types::{Offset, Refusal, TopicIdPartition};
 
 use super::decision::Context;
+use super::grant::draining;
 use crate::ids::{SessionId, Span};
 use crate::partition::{Partition, Source};
 use crate::peek::{Peek, PeekPage};
@@ -53,15 +54,26 @@ pub(super) fn queue(context: &Context<'_>, settings: &QueueSettings) -> QueueRep
         *sessions.entry(session).or_default() += records;
     }
     let mut workers: BTreeMap<Arc<str>, WorkerReport> = BTreeMap::new();
+    let draining = draining(context, settings);
+    let is_alone = |session| {
+        let asks = queue
+            .waiters
+            .get(session)
+            .is_some_and(|waiter| !waiter.acquire.is_amqp());
+        let mut lists = queue.partitions.values().map(|partition| &partition.list);
+        asks && lists.any(|list| list.holds_last_chance(session))
+    };
     for (session, acquired) in &sessions {
         let name = queue.names.get(session).cloned().unwrap_or_default();
         let worker = workers.entry(Arc::clone(&name)).or_insert(WorkerReport {
             name,
             sessions: 0,
             acquired: 0,
+            is_drained: false,
         });
         worker.sessions += 1;
         worker.acquired += acquired;
+        worker.is_drained |= draining == Some(*session) || is_alone(*session);
     }
     QueueReport {
         partitions: partitions.map(report).collect(),

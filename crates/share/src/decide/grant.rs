@@ -9,11 +9,12 @@ use tidelog_types::Refusal;
 use tidelog_types::mutant::{self, Mutant};
 
 use super::choose::{Choice, Stock, wanted};
-use super::decision::{Builder, Note};
+use super::decision::{Builder, Context, Note};
 use super::divide::Division;
 use crate::command::{Acquire, AcquiredRange, Handout, Reply};
 use crate::ids::{RequestId, SessionId, Span};
 use crate::limits::{MAX_LOCK, STEP_ENTRIES};
+use crate::queue::Queue;
 use crate::record::{State, Visibility};
 use crate::refusals;
 use crate::report::Hindrance;
@@ -178,7 +179,7 @@ impl Builder<'_> {
         if stock.is_used_up() {
             return false;
         }
-        let (loads, draining) = self.loads(&stock);
+        let (loads, draining) = loads(queue, &stock);
         let (mut division, mut entries) = (Division::new(queue), 0);
         for waiter in queue.waiters.iter() {
             if stock.is_used_up() || entries >= STEP_ENTRIES {
@@ -221,30 +222,6 @@ impl Builder<'_> {
         entries > 0
     }
 
-    /// Returns how many records each waiter holds that could take a last repetition. If all hold
-    /// some, also returns the one that holds fewest: it gets nothing until it is empty (W4).
-    fn loads(&self, stock: &Stock<'_>) -> (BTreeMap<SessionId, u64>, Option<SessionId>) {
-        if !stock.has_last_chances() {
-            return (BTreeMap::new(), None);
-        }
-        let queue = self.context.queue;
-        let load = |acquire: &Acquire| {
-            if acquire.is_amqp() {
-                0
-            } else {
-                queue.acquired_by(acquire.session)
-            }
-        };
-        let acquires = queue.waiters.iter().map(|waiter| &waiter.acquire);
-        let loads: BTreeMap<_, _> = acquires
-            .filter(|acquire| stock.has_last_chance_for(acquire))
-            .map(|acquire| (acquire.session, load(acquire)))
-            .collect();
-        let fewest = loads.iter().min_by_key(|(_, load)| **load);
-        let draining = fewest.filter(|(_, load)| **load > 0).map(|(session, _)| *session);
-        (loads, draining)
-    }
-
     fn lock(&mut self, choice: &Choice<'_>, acquire: &Acquire, lock: Duration) -> AcquiredRange {
         let (
             &Choice {
@@ -279,4 +256,37 @@ impl Builder<'_> {
             scan_epoch: self.context.queue.partitions[&partition].scan_epoch(),
         }
     }
+}
+
+/// Returns how many records each waiter holds that could take a last repetition. If all hold
+/// some, also returns the one that holds fewest: it gets nothing until it is empty (W4).
+fn loads(queue: &Queue, stock: &Stock<'_>) -> (BTreeMap<SessionId, u64>, Option<SessionId>) {
+    if !stock.has_last_chances() {
+        return (BTreeMap::new(), None);
+    }
+    let load = |acquire: &Acquire| {
+        if acquire.is_amqp() {
+            0
+        } else {
+            queue.acquired_by(acquire.session)
+        }
+    };
+    let acquires = queue.waiters.iter().map(|waiter| &waiter.acquire);
+    let loads: BTreeMap<_, _> = acquires
+        .filter(|acquire| stock.has_last_chance_for(acquire))
+        .map(|acquire| (acquire.session, load(acquire)))
+        .collect();
+    let fewest = loads.iter().min_by_key(|(_, load)| **load);
+    let draining = fewest.filter(|(_, load)| **load > 0).map(|(session, _)| *session);
+    (loads, draining)
+}
+
+/// Returns the session that gets no records until it holds none (W4).
+pub(super) fn draining(context: &Context<'_>, settings: &QueueSettings) -> Option<SessionId> {
+    let (queue, at) = (context.queue, context.at);
+    loads(
+        queue,
+        &Stock::new(queue, settings, at.limits, at.ahead.max_resting()),
+    )
+    .1
 }

@@ -8,7 +8,7 @@ use tidelog_cluster::{BrokerIncarnation, Change, MetadataIndex};
 use tidelog_types::{BrokerEpoch, BrokerId};
 
 use super::RELEASE;
-use super::rig::{Rig, place};
+use super::rig::{LOCK, Rig, place};
 use crate::command::Outcome;
 use crate::limits::{CREDIT_TERM, RANK_TERM, SHARE_TERM};
 use crate::record::DeadCause;
@@ -218,7 +218,8 @@ fn last_repetition_holds_up_no_amqp_consumer() {
         3,
     );
     let held = rig.receive(1, 3);
-    assert!(rig.ack(&held, 1, RELEASE) && rig.ack(&held, 2, RELEASE));
+    assert!(rig.ack(&held, 0, Outcome::Renew { lock: Some(2 * LOCK) }));
+    rig.pass(LOCK);
     for expected in [&[(1, 2), (2, 2), (3, 1)][..], &[(4, 1)]] {
         rig.publish(1);
         let request = rig.consume(1, 10, 0);

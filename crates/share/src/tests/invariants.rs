@@ -280,15 +280,11 @@ fn q8_refused_dead_letter_stays_and_holds_up_no_other() {
 
 #[test]
 fn q9_last_repetition_goes_alone_to_an_empty_session() {
-    let mut rig = Rig::new(
-        QueueSettings {
-            delivery_limit: Some(2),
-            ..QueueSettings::default()
-        },
-        4,
-    );
-    let got = rig.receive(1, 2);
-    assert!(rig.ack(&got, 0, RELEASE));
+    let mut rig = Rig::new(with_deliveries(2), 4);
+    rig.receive(3, 1);
+    rig.pass(LOCK / 2);
+    let got = rig.receive(1, 1);
+    rig.pass(LOCK / 2);
     assert_eq!(
         rig.receive(1, 9).records(),
         [],
@@ -300,6 +296,48 @@ fn q9_last_repetition_goes_alone_to_an_empty_session() {
     assert_eq!(rig.receive(2, 9).records(), [(2, 1), (3, 1)]);
     rig.pass(LOCK);
     assert_eq!(rig.counts(), [2, 0, 0, 1]);
+}
+
+fn with_deliveries(limit: u32) -> QueueSettings {
+    QueueSettings {
+        delivery_limit: Some(limit),
+        ..QueueSettings::default()
+    }
+}
+
+#[test]
+fn last_repetition_of_a_released_record_stops_no_other() {
+    let mut rig = Rig::new(with_deliveries(2), 3);
+    let got = rig.receive(1, 2);
+    assert!(rig.ack(&got, 0, RELEASE));
+    rig.fail_over(0);
+    assert_eq!(rig.receive(1, 9).records(), [(0, 2), (2, 1)]);
+    rig.publish(1);
+    assert_eq!(rig.receive(1, 9).records(), [(3, 1)]);
+}
+
+#[test]
+fn record_stays_suspect_after_a_release_and_its_worker_shows_as_drained() {
+    let mut rig = Rig::new(with_deliveries(3), 2);
+    rig.receive(3, 1);
+    rig.pass(LOCK);
+    let got = rig.receive(1, 2);
+    let is_drained = |rig: &mut Rig| {
+        let mut acquire = rig.acquire(1, 9);
+        acquire.wait = LOCK / 4;
+        let waiting = rig.send(Request::Acquire(acquire));
+        assert_eq!(rig.reply(waiting), None);
+        let is_drained = rig.report().workers.iter().any(|worker| worker.is_drained);
+        rig.pass(LOCK / 4);
+        is_drained
+    };
+    assert!(!is_drained(&mut rig));
+    // A repeated release counts once.
+    assert!(rig.ack(&got, 0, RELEASE) && rig.ack(&got, 0, RELEASE));
+    assert!(is_drained(&mut rig));
+    assert!(rig.ack(&got, 1, Outcome::Accept));
+    assert_eq!(rig.receive(1, 9).records(), [(0, 3)]);
+    assert!(is_drained(&mut rig));
 }
 
 #[test]

@@ -232,8 +232,8 @@ fn urgent_record_and_quiet_tenant_come_next_behind_a_million() {
 #[test]
 fn priority_is_capped_and_goes_before_a_last_repetition() {
     let mut rig = Rig::new(settings(&[(MAX_PRIORITY, "2"), (DELIVERY_LIMIT, "2")]), 1);
-    let first = rig.receive(1, 1);
-    assert!(rig.ack(&first, 0, RELEASE));
+    rig.receive(1, 1);
+    rig.pass(LOCK);
     publish(
         &mut rig,
         PRIORITY_HEADER,

@@ -122,6 +122,7 @@ struct ShownWorker<'a> {
     name: &'a str,
     sessions: u32,
     acquired: u64,
+    drained: bool,
 }
 
 /// The fields of a record, with those of its delivery.
@@ -276,6 +277,7 @@ impl<'a> ShownDescription<'a> {
             name: &worker.name,
             sessions: worker.sessions,
             acquired: worker.acquired,
+            drained: worker.drained,
         });
         let configs = |is_default| {
             let some = queue

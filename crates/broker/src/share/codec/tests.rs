@@ -3,7 +3,11 @@ use std::fmt::Write as _;
 use super::*;
 
 /// Key and value of each of [`records`], as feature level 4 stores them.
-const FIXTURE: &str = concat!(include_str!("level-4.txt"), include_str!("level-6.txt"));
+const FIXTURE: &str = concat!(
+    include_str!("level-4.txt"),
+    include_str!("level-6.txt"),
+    include_str!("level-7.txt")
+);
 
 fn records() -> Vec<Record> {
     let state = State {
@@ -17,6 +21,7 @@ fn records() -> Vec<Record> {
         expires_at_ms: Some(0),
         labels: Labels::default(),
         deliveries: 2,
+        releases: 0,
         first_delivery_ms: 1_800_000_000_000,
         grant: Some(Grant(u64::MAX)),
         actor: None,
@@ -82,6 +87,11 @@ fn records() -> Vec<Record> {
         open(State {
             dead: Some(DeadCause::Rejected),
             duty: Duty::Deliver,
+            ..State::default()
+        }),
+        open(State {
+            deliveries: 3,
+            releases: 2,
             ..State::default()
         }),
     ];

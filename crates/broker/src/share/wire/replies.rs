@@ -251,6 +251,7 @@ fn queue_to(report: QueueReport) -> peer::ShareQueueReport {
         name: one.name.to_string(),
         sessions: one.sessions,
         acquired: one.acquired,
+        drained: one.is_drained,
     };
     let drops = report.totals.drops;
     peer::ShareQueueReport {
@@ -300,6 +301,7 @@ fn queue_from(report: peer::ShareQueueReport) -> Option<QueueReport> {
         name: one.name.into(),
         sessions: one.sessions,
         acquired: one.acquired,
+        is_drained: one.drained,
     };
     let mut drops = Drops::default();
     for reason in DropReason::ALL {

@@ -272,6 +272,7 @@ fn replies() -> Vec<Reply> {
             name: "billing".into(),
             sessions: 7,
             acquired: 8,
+            is_drained: true,
         }],
         recent: Some(period),
         totals: Totals {

@@ -174,10 +174,16 @@ fn drops(details: &QueueDetails) -> Columns {
 }
 
 fn workers(queue: &QueueDescription) -> Columns {
-    let mut columns = Columns::new(&["WORKER", "SESSIONS", "ACQUIRED"]);
+    let mut columns = Columns::new(&["WORKER", "SESSIONS", "ACQUIRED", "STATE"]);
     for worker in &queue.workers {
         let name = unless_empty(&worker.name);
-        columns.row([name, worker.sessions.to_string(), worker.acquired.to_string()]);
+        let state = if worker.drained {
+            "drained for the last attempt of a record that may crash workers"
+        } else {
+            "active"
+        };
+        let (sessions, acquired) = (worker.sessions.to_string(), worker.acquired.to_string());
+        columns.row([name, sessions, acquired, state.to_owned()]);
     }
     columns
 }

@@ -5,8 +5,19 @@ use crate::script::queue::*;
 
 pub(super) fn cases() -> Cases {
     let more = |second, record| [asks(second, 2, 1), receives(second, 2, &[record])].concat();
+    let released = |second, count| {
+        [
+            gets(second, 10 + second, count),
+            gives(second + 1, 10 + second, RELEASE),
+        ]
+        .concat()
+    };
     Cases {
         bad: vec![
+            (
+                "one earlier delivery had no outcome",
+                plain_queue(&[&released(1, 2), &gets(3, 1, 3), &more(4, (1, 1))]),
+            ),
             (
                 "in one hand-out",
                 plain_queue(&[&asks(1, 1, 1), &receives(1, 1, &[(0, 3), (1, 1)])]),
@@ -21,6 +32,10 @@ pub(super) fn cases() -> Cases {
             ),
         ],
         good: vec![
+            (
+                "all earlier deliveries had an outcome",
+                plain_queue(&[&released(1, 1), &released(3, 2), &gets(5, 1, 3), &more(6, (1, 1))]),
+            ),
             (
                 "not the last repetition",
                 plain_queue(&[&gets(1, 1, 2), &more(2, (1, 2))]),
