@@ -67,6 +67,10 @@ fn main() -> ExitCode {
     if std::env::args_os().skip(1).eq([commands::COMPILER_ARGUMENT]) {
         return tidelog_broker_server::compile_as_child().map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS);
     }
+    if std::env::args_os().skip(1).eq([commands::REAPER_ARGUMENT]) {
+        commands::reap();
+        return ExitCode::SUCCESS;
+    }
     fail_stop::report_panics();
     if commands::try_complete() {
         return Exit::Ok.into();

@@ -37,6 +37,7 @@ use crate::exit::{Exit, Failure};
 use crate::{interrupt, logging, waiting};
 
 pub(crate) use completions::try_complete;
+pub(crate) use queue::{REAPER_ARGUMENT, reap};
 pub(crate) use schema::COMPILER_ARGUMENT;
 
 /// The top-level subcommands.

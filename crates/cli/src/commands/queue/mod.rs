@@ -29,6 +29,8 @@ use clap::Subcommand;
 
 use super::{Effect, run_interruptible};
 
+pub(crate) use work::reaper::{REAPER_ARGUMENT, reap};
+
 /// `tidelog queue …`
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {

@@ -1,9 +1,10 @@
 //! `tidelog queue work`: runs a program for each message.
 //!
 //! Each worker has a stream of its own and no prefetch. A message therefore never waits behind a
-//! slow one, and a record's last delivery, which goes to an idle session, holds up no other worker.
+//! slow one, and a last delivery that needs an idle session holds up no other worker.
 
 mod program;
+pub(super) mod reaper;
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -27,6 +28,7 @@ use crate::output::{self, OutputFlag, OutputFormat};
 use crate::suggest::{LOOKUP_TIMEOUT, for_queue};
 use crate::{report, waiting};
 use program::ProgramFlags;
+use reaper::Reaper;
 
 /// Interval at which `--until-empty` looks at the queue.
 const EMPTY_CHECK_INTERVAL: Duration = Duration::from_millis(200);
@@ -82,6 +84,7 @@ struct Run<'a> {
     lookups: Admin,
     decoder: tidelog_toolkit::schemas::Decoder,
     signals: Signals,
+    reaper: Reaper,
     /// Cancelled when no further message is to be taken.
     stop: CancellationToken,
     /// Number of messages that may still be asked for.
@@ -120,6 +123,7 @@ async fn work(flags: &Flags, signals: Signals) -> Result<()> {
         decoder: crate::commands::decoder(admin.clone()),
         stop: signals.first.child_token(),
         signals,
+        reaper: Reaper::start()?,
         left: Cell::new(flags.max_messages.unwrap_or(u64::MAX)),
         running: Cell::default(),
         accepted: Cell::default(),
@@ -191,7 +195,7 @@ impl Run<'_> {
             }
         };
         self.running.update(|count| count + 1);
-        let reason = job.finish(&self.signals.second).await.err();
+        let reason = job.finish(&self.reaper, &self.signals.second).await.err();
         self.running.update(|count| count - 1);
         let (topic, position, delivery) = (message.topic.clone(), message.position(), message.delivery());
         let (confirmation, outcome, count) = match &reason {

@@ -21,6 +21,7 @@ use tokio::process::{Child, ChildStderr, Command};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use super::reaper::Reaper;
 use crate::exit::Failure;
 use crate::output::{ShownRecord, write_json_line};
 use crate::stderr;
@@ -162,7 +163,8 @@ pub(super) struct Job {
 impl Job {
     /// Waits for the program, or ends it once `abort` is cancelled. The error is the reason for a
     /// release.
-    pub(super) async fn finish(mut self, abort: &CancellationToken) -> Result<(), String> {
+    pub(super) async fn finish(mut self, reaper: &Reaper, abort: &CancellationToken) -> Result<(), String> {
+        let watch = self.child.id().map(|group| reaper.watch(group));
         let (lines, last_line) = watch::channel(String::new());
         let forwarding = tokio::spawn(forward(self.child.stderr.take(), lines));
         let limit = self.time_limit.unwrap_or(Duration::MAX);
@@ -179,6 +181,7 @@ impl Job {
                 Err(why)
             }
         };
+        drop(watch);
         let _ = tokio::time::timeout(LAST_LINE_WAIT, forwarding).await;
         result.map_err(|why| match last_line.borrow().as_str() {
             "" => why,
