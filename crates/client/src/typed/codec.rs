@@ -13,30 +13,41 @@ use tidelog_types::{
 
 use crate::admin::Admin;
 use crate::admin_types::schemas::{NewSchema, SchemaName};
+use crate::client::Client;
 use crate::encoded::EncodedRecord;
 use crate::error::{Error, ErrorKind, Result};
+use crate::wire::schemas::ForCodec;
 
 /// Maximum number of writers' schemas that a codec remembers.
 const MAX_SCHEMAS: usize = 1_000;
 
-/// Reads and writes payloads by one schema. Errors are texts.
-pub(super) trait Payloads<T>: Send + Sync {
-    fn write(&self, value: &T, out: &mut Vec<u8>) -> Result<(), String>;
-    fn read(&self, payload: &[u8]) -> Result<T, String>;
+/// Appends a value's payload. Errors are texts.
+pub(super) type Write<T> = Box<dyn Fn(&T, &mut Vec<u8>) -> Result<(), String> + Send + Sync>;
+pub(super) type Read<T> = Box<dyn Fn(&[u8]) -> Result<T, String> + Send + Sync>;
+pub(super) type Loader<F> = fn(&Source<'_>) -> Result<F, String>;
+
+/// The facts from which a format makes its functions. Only Avro's schemas have texts here.
+#[cfg_attr(not(feature = "avro"), expect(dead_code))]
+pub(super) struct Source<'a> {
+    /// The schema of the payloads.
+    pub(super) text: &'a str,
+    /// The codec's schema, or nothing.
+    pub(super) own_text: &'a str,
+    /// The name that the builder was given.
+    pub(super) message: Option<&'a str>,
+    pub(super) type_name: &'a str,
 }
 
-type Loader<T> = fn(&str) -> Result<Arc<dyn Payloads<T>>, String>;
-
-/// One format's part of a codec.
-pub(super) struct Format<T> {
-    pub(super) format: SchemaFormat,
-    /// Gets an Avro schema's text, or else an empty one.
-    pub(super) payloads: Loader<T>,
+/// One format's part of a codec. It lacks the direction that the codec lacks.
+struct Format<T> {
+    format: SchemaFormat,
+    write: Option<Loader<Write<T>>>,
+    read: Option<Loader<Read<T>>>,
 }
 
 /// Builds a [`Codec`].
 #[must_use]
-pub struct CodecBuilder<T> {
+pub struct CodecBuilder<T, const ENCODES: bool = true, const DECODES: bool = true> {
     admin: Admin,
     format: Format<T>,
     topic: String,
@@ -46,22 +57,45 @@ pub struct CodecBuilder<T> {
     message: Option<String>,
 }
 
-/// Encodes and decodes the keys or the values of a topic. Share it by reference or in an `Arc`.
-pub struct Codec<T> {
+/// Encodes and decodes the keys or the values of a topic. Cheap to clone.
+pub struct Codec<T, const ENCODES: bool = true, const DECODES: bool = true>(Arc<Inner<T>>);
+
+/// A codec that only encodes.
+pub type Encoder<T> = Codec<T, true, false>;
+/// A codec that only decodes.
+pub type Decoder<T> = Codec<T, false, true>;
+
+struct Inner<T> {
     admin: Admin,
     format: Format<T>,
     part: RecordPart,
     subject: Subject,
-    /// The bytes before each payload, and the schema for it. `None` if the subject had no schema.
-    writer: Option<(Vec<u8>, Arc<dyn Payloads<T>>)>,
-    readers: Mutex<HashMap<SchemaKey, Arc<dyn Payloads<T>>>>,
+    own_text: String,
+    /// The message that `T` stands for, if the builder or the codec's Protobuf schema names it.
+    message: Option<String>,
+    /// The bytes before each payload, and its writer. `None` if the subject had no schema.
+    writer: Option<(Vec<u8>, Write<T>)>,
+    readers: Mutex<HashMap<SchemaKey, Arc<Reader<T>>>>,
 }
 
-impl<T> CodecBuilder<T> {
-    pub(super) fn new(admin: Admin, format: Format<T>, topic: &str) -> Self {
-        Self {
-            admin,
-            format,
+/// Reads the payloads of one writer's schema.
+struct Reader<T> {
+    read: Read<T>,
+    /// The place of `T` among a Protobuf schema's messages, if the schema has it.
+    message_indexes: Option<Vec<u32>>,
+}
+
+impl Client {
+    pub(super) fn codec<T, const ENCODES: bool, const DECODES: bool>(
+        &self,
+        topic: &str,
+        format: SchemaFormat,
+        write: Option<Loader<Write<T>>>,
+        read: Option<Loader<Read<T>>>,
+    ) -> CodecBuilder<T, ENCODES, DECODES> {
+        CodecBuilder {
+            admin: self.admin(),
+            format: Format { format, write, read },
             topic: topic.to_owned(),
             part: RecordPart::Value,
             text: None,
@@ -69,7 +103,9 @@ impl<T> CodecBuilder<T> {
             message: None,
         }
     }
+}
 
+impl<T, const ENCODES: bool, const DECODES: bool> CodecBuilder<T, ENCODES, DECODES> {
     /// Writes with this schema, and registers it unless the subject has it. Without this call, the
     /// codec writes with the version that is the latest when it is built.
     pub fn schema(self, text: impl Into<String>) -> Self {
@@ -93,7 +129,9 @@ impl<T> CodecBuilder<T> {
         }
     }
 
-    /// Names the Protobuf message that the type stands for; the schema's first by default.
+    /// Names the Protobuf message, or the record of an Avro union, that the type stands for. The
+    /// default is the one with the type's own name. Without such a one, it is a Protobuf schema's
+    /// first message, and any record of a union.
     pub fn message(self, name: impl Into<String>) -> Self {
         Self {
             message: Some(name.into()),
@@ -103,7 +141,7 @@ impl<T> CodecBuilder<T> {
 
     /// Registers or fetches the schema. Fails with `INCOMPATIBLE_SCHEMA` if a new one would break
     /// the topic's consumers or producers.
-    pub async fn build(self) -> Result<Codec<T>> {
+    pub async fn build(self) -> Result<Codec<T, ENCODES, DECODES>> {
         let subject = Subject::of(&self.topic.parse::<TopicName>()?, self.part);
         let name = match self.text {
             Some(text) => {
@@ -116,109 +154,189 @@ impl<T> CodecBuilder<T> {
             }
             None => SchemaName::Latest(subject.to_string()),
         };
-        let writer = match self.admin.schema_for_codec(&name, self.message.as_deref()).await {
-            // A consumer may start before the first producer.
-            Err(error) if error.code() == Some(ErrorCode::UnknownSubject) => None,
-            found => {
-                let found = found?;
-                let is_bare = found.resolved.validation == SchemaValidation::Json;
-                let prefix = SchemaFrame::prefix(found.resolved.schema.id, &found.message_indexes);
-                let payloads = self
-                    .format
-                    .load(found.resolved.schema.format, &found.inlined, &subject)?;
-                Some((if is_bare { Vec::new() } else { prefix }, payloads))
-            }
-        };
-        Ok(Codec {
+        let mut codec = Inner {
             admin: self.admin,
             format: self.format,
             part: self.part,
             subject,
-            writer,
+            own_text: String::new(),
+            message: self.message,
+            writer: None,
             readers: Mutex::default(),
-        })
-    }
-}
-
-impl<T> Format<T> {
-    fn load(
-        &self,
-        format: SchemaFormat,
-        text: &str,
-        name: &dyn fmt::Display,
-    ) -> Result<Arc<dyn Payloads<T>>> {
-        if format != self.format {
-            return Err(Error::invalid(format!(
-                "schema {name} is {format}, but the codec is for {}",
-                self.format
-            )));
+        };
+        match codec.fetch(&name).await {
+            // A consumer may start before the first producer.
+            Err(error) if error.code() == Some(ErrorCode::UnknownSubject) => {}
+            found => {
+                let (found, is_named) = found?;
+                if is_named {
+                    codec.message.get_or_insert_with(|| type_name::<T>().to_owned());
+                }
+                let prefix = match found.resolved.validation {
+                    SchemaValidation::Json => Vec::new(),
+                    _ => SchemaFrame::prefix(found.resolved.schema.id, &found.message_indexes),
+                };
+                codec.own_text = found.inlined;
+                let (text, subject) = (&codec.own_text, &codec.subject);
+                let write = codec.format.write.map(|load| codec.load(load, text, subject));
+                if let Some(load) = codec.format.read {
+                    drop(codec.load(load, text, subject)?);
+                }
+                codec.writer = write.transpose()?.map(|write| (prefix, write));
+            }
         }
-        (self.payloads)(text)
-            .map_err(|cause| Error::invalid(format!("schema {name} cannot be used: {cause}")))
+        Ok(Codec(Arc::new(codec)))
     }
 }
 
-impl<T> Codec<T> {
+/// Returns a type's name without its path and parameters.
+fn type_name<T>() -> &'static str {
+    let whole = std::any::type_name::<T>();
+    let path = whole.split_once('<').map_or(whole, |(path, _)| path);
+    path.rsplit_once("::").map_or(path, |(_, name)| name)
+}
+
+/// Returns true if a broker may have refused a request because its schema lacks the message.
+fn lacks_message(error: &Error) -> bool {
+    error.code() == Some(ErrorCode::InvalidSchema)
+}
+
+impl<T> Inner<T> {
+    /// Fetches a schema. Also returns true if a Protobuf message was found by its name.
+    async fn fetch(&self, name: &SchemaName) -> Result<(ForCodec, bool)> {
+        let expected = self.format.format;
+        let mut message =
+            (expected == SchemaFormat::Protobuf).then(|| self.message.as_deref().unwrap_or(type_name::<T>()));
+        let found = match self.admin.schema_for_codec(name, message).await {
+            Err(error) if lacks_message(&error) && message.is_some() && self.message.is_none() => {
+                message = None;
+                self.admin.schema_for_codec(name, None).await?
+            }
+            found => found?,
+        };
+        let (id, format) = (found.resolved.schema.id, found.resolved.schema.format);
+        if format != expected {
+            let kind = match name {
+                SchemaName::Key(_) => ErrorKind::Decode,
+                _ => ErrorKind::InvalidArgument,
+            };
+            let text = format!("schema {id} is {format}, but the codec is for {expected}");
+            return Err(Error::new(kind, text));
+        }
+        Ok((found, message.is_some()))
+    }
+
+    fn load<F>(&self, load: Loader<F>, text: &str, name: &dyn fmt::Display) -> Result<F> {
+        let source = Source {
+            text,
+            own_text: &self.own_text,
+            message: self.message.as_deref(),
+            type_name: type_name::<T>(),
+        };
+        load(&source).map_err(|cause| Error::invalid(format!("schema {name} cannot be used: {cause}")))
+    }
+
+    fn read_by(&self, text: &str, name: &dyn fmt::Display) -> Result<Read<T>> {
+        self.load(
+            self.format.read.expect("a codec that decodes has a reader"),
+            text,
+            name,
+        )
+    }
+
+    async fn reader(&self, key: SchemaKey) -> Result<Arc<Reader<T>>> {
+        if let Some(known) = self.readers.lock().get(&key) {
+            return Ok(Arc::clone(known));
+        }
+        let (text, message_indexes) = match self.fetch(&SchemaName::Key(key)).await {
+            Ok((found, _)) => (found.inlined, Some(found.message_indexes)),
+            Err(error) if lacks_message(&error) && self.format.format == SchemaFormat::Protobuf => {
+                (String::new(), None)
+            }
+            Err(error) if error.code() == Some(ErrorCode::UnknownSchema) => {
+                let text = format!(
+                    "the record's {} names an unknown schema: {}",
+                    self.part.name(),
+                    error.message()
+                );
+                return Err(Error::new(ErrorKind::Decode, text));
+            }
+            Err(error) => return Err(error),
+        };
+        let reader = Arc::new(Reader {
+            read: self.read_by(&text, &key)?,
+            message_indexes,
+        });
+        let mut readers = self.readers.lock();
+        if readers.len() == MAX_SCHEMAS {
+            readers.clear();
+        }
+        readers.insert(key, Arc::clone(&reader));
+        Ok(reader)
+    }
+}
+
+impl<T, const DECODES: bool> Codec<T, true, DECODES> {
     /// Returns the bytes of a key or value. Fails with `InvalidArgument` if it does not suit an
     /// Avro schema. Only a topic's check compares other formats with their schema.
     pub fn encode(&self, value: &T) -> Result<Bytes> {
-        let subject = &self.subject;
-        let Some((prefix, payloads)) = &self.writer else {
+        let subject = &self.0.subject;
+        let Some((prefix, write)) = &self.0.writer else {
             return Err(Error::invalid(format!(
                 "{subject} had no schema when the codec was built; give the builder one"
             )));
         };
         let mut bytes = prefix.clone();
-        let written = payloads.write(value, &mut bytes);
-        written.map_err(|cause| {
+        write(value, &mut bytes).map_err(|cause| {
             Error::invalid(format!(
                 "the value does not suit the schema of {subject}: {cause}"
             ))
         })?;
         Ok(bytes.into())
     }
+}
 
+impl<T, const ENCODES: bool> Codec<T, ENCODES, true> {
     /// Decodes a record by the schema that it names, which is fetched once. Fails with `Decode` if
-    /// the record is null, names no schema, or does not suit the type.
+    /// the record is null, names no known schema, is [another message](CodecBuilder::message), or
+    /// does not suit the type.
     pub async fn decode(&self, record: &(impl EncodedRecord + Sync)) -> Result<T> {
-        let (part, format) = (self.part.name(), self.format.format);
-        let corrupt = |problem: &str| Error::new(ErrorKind::Decode, format!("the record's {part} {problem}"));
-        let bytes = record.part(self.part).ok_or_else(|| corrupt("is null"))?;
-        let (payloads, payload) = match record.frame(self.part) {
+        let codec = &*self.0;
+        let (part, format) = (codec.part.name(), codec.format.format);
+        let bad = |problem: &str| Error::new(ErrorKind::Decode, format!("the record's {part} {problem}"));
+        let bytes = record.part(codec.part).ok_or_else(|| bad("is null"))?;
+        let value = match record.frame(codec.part) {
             Some(frame) if format == SchemaFormat::Protobuf => {
-                let (_, payload) = frame.message().ok_or_else(|| corrupt("has no message indexes"))?;
-                (self.reader(frame.schema).await?, payload)
+                let (indexes, payload) = frame.message().ok_or_else(|| bad("has no message indexes"))?;
+                let reader = codec.reader(frame.schema).await?;
+                if !(reader.message_indexes.as_ref()).is_some_and(|own| indexes.eq(own.iter().copied())) {
+                    return Err(bad(&format!(
+                        "is another message of schema {} than {}; give each message its own codec, and \
+                         name it with the builder's `message`",
+                        frame.schema,
+                        codec.message.as_deref().unwrap_or(type_name::<T>())
+                    )));
+                }
+                (reader.read)(payload)
             }
-            Some(frame) => (self.reader(frame.schema).await?, frame.payload()),
-            None if format == SchemaFormat::Json => (self.format.load(format, "", &self.subject)?, bytes),
-            None => return Err(corrupt("names no schema; its producer used no serializer")),
+            Some(frame) => (codec.reader(frame.schema).await?.read)(frame.payload()),
+            None if format == SchemaFormat::Json => codec.read_by("", &codec.subject)?(bytes),
+            None => return Err(bad("names no schema; its producer used no serializer")),
         };
-        payloads
-            .read(payload)
-            .map_err(|cause| corrupt(&format!("does not decode as {format}: {cause}")))
-    }
-
-    async fn reader(&self, key: SchemaKey) -> Result<Arc<dyn Payloads<T>>> {
-        if let Some(known) = self.readers.lock().get(&key) {
-            return Ok(Arc::clone(known));
-        }
-        let found = self.admin.schema_for_codec(&SchemaName::Key(key), None).await?;
-        let payloads = self
-            .format
-            .load(found.resolved.schema.format, &found.inlined, &key)?;
-        let mut readers = self.readers.lock();
-        if readers.len() == MAX_SCHEMAS {
-            readers.clear();
-        }
-        readers.insert(key, Arc::clone(&payloads));
-        Ok(payloads)
+        value.map_err(|cause| bad(&format!("does not decode as {format}: {cause}")))
     }
 }
 
-impl<T> fmt::Debug for Codec<T> {
+impl<T, const ENCODES: bool, const DECODES: bool> Clone for Codec<T, ENCODES, DECODES> {
+    fn clone(&self) -> Self {
+        Self(Arc::clone(&self.0))
+    }
+}
+
+impl<T, const ENCODES: bool, const DECODES: bool> fmt::Debug for Codec<T, ENCODES, DECODES> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Codec")
-            .field("subject", &self.subject)
+            .field("subject", &self.0.subject)
             .finish_non_exhaustive()
     }
 }

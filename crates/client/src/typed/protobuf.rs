@@ -1,33 +1,29 @@
 //! Protobuf values, by prost.
 
-use std::sync::Arc;
-
 use prost::Message;
 use tidelog_types::SchemaFormat;
 
-use super::codec::{CodecBuilder, Format, Payloads};
+use super::codec::{CodecBuilder, Read, Source, Write};
 use crate::client::Client;
 
-struct Protobuf;
-
 impl Client {
-    /// Begins a codec for a topic's values in Protobuf. Every record is read as `T`, whichever
-    /// message it names.
+    /// Begins a codec for a topic's values in Protobuf. It refuses a record of
+    /// [another message](CodecBuilder::message) than `T`.
     pub fn protobuf<T: Message + Default + 'static>(&self, topic: &str) -> CodecBuilder<T> {
-        let format = Format {
-            format: SchemaFormat::Protobuf,
-            payloads: |_| Ok(Arc::new(Protobuf)),
-        };
-        CodecBuilder::new(self.admin(), format, topic)
+        self.codec(topic, SchemaFormat::Protobuf, Some(writer), Some(reader))
     }
 }
 
-impl<T: Message + Default> Payloads<T> for Protobuf {
-    fn write(&self, value: &T, out: &mut Vec<u8>) -> Result<(), String> {
+#[expect(clippy::unnecessary_wraps, reason = "all formats have one signature")]
+fn writer<T: Message + 'static>(_: &Source<'_>) -> Result<Write<T>, String> {
+    Ok(Box::new(|value, out| {
         value.encode(out).map_err(|error| error.to_string())
-    }
+    }))
+}
 
-    fn read(&self, payload: &[u8]) -> Result<T, String> {
+#[expect(clippy::unnecessary_wraps, reason = "all formats have one signature")]
+fn reader<T: Message + Default + 'static>(_: &Source<'_>) -> Result<Read<T>, String> {
+    Ok(Box::new(|payload| {
         T::decode(payload).map_err(|error| error.to_string())
-    }
+    }))
 }
