@@ -95,6 +95,8 @@ mod duration;
 mod encoded;
 mod error;
 mod failure;
+#[cfg(test)]
+mod fake;
 mod grant;
 pub mod handler;
 mod leaders;
@@ -111,8 +113,7 @@ mod record;
 mod refusal;
 mod renewal;
 mod runtime;
-#[cfg(test)]
-mod testing;
+pub mod testing;
 mod tokens;
 pub mod transaction;
 #[cfg(any(feature = "avro", feature = "protobuf", feature = "json"))]

@@ -29,6 +29,7 @@ mod rabbitmq_api;
 mod releases;
 mod retention;
 mod rights;
+mod rust_client;
 mod schemas;
 mod shape;
 mod shipped;

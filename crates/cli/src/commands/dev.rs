@@ -1,11 +1,15 @@
 //! `tidelog dev`: runs a whole cluster in one process. The brokers use real loopback listeners and
 //! the same data format as `tidelog server`.
 
+mod ports;
+
+use std::io;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use clap::Args;
 use futures::future::{join_all, select_all};
+use serde::Serialize;
 use tidelog_broker_server::config::Config;
 use tidelog_broker_server::open_files::raise_limit;
 use tidelog_broker_server::server::{Addresses, Server, StartError};
@@ -15,7 +19,9 @@ use super::bucket::AccessFlags;
 use super::runtime;
 use crate::args::VERSION;
 use crate::exit::Failure;
+use crate::output::{OutputFlag, OutputFormat};
 use crate::{fail_stop, interrupt, logging, output};
+use ports::FreePorts;
 
 /// The default client port of the first broker. Other commands connect to this port by default.
 const DEFAULT_PORT: u16 = Config::DEV_PORT;
@@ -35,9 +41,15 @@ pub(crate) struct Flags {
     data_dir: Option<PathBuf>,
     /// The first broker's client port; its peer and HTTP ports are the next two, and each further
     /// broker adds 100. Kafka's port is 9092, SQS's 9324, the schema registry's 8081, AMQP's 5672
-    /// and the RabbitMQ API's 15672, or PORT + 3 to PORT + 7 if PORT is not 7171
-    #[arg(long, value_name = "PORT", default_value_t = DEFAULT_PORT, value_parser = clap::value_parser!(u16).range(1..=MAX_PORT))]
+    /// and the RabbitMQ API's 15672, or PORT + 3 to PORT + 7 if PORT is not 7171. With 0, free
+    /// ports are chosen
+    #[arg(long, value_name = "PORT", default_value_t = DEFAULT_PORT, value_parser = clap::value_parser!(u16).range(0..=MAX_PORT))]
     port: u16,
+    /// Stop when standard input ends, as it does when the program that holds its pipe dies
+    #[arg(long)]
+    until_stdin_ends: bool,
+    #[command(flatten)]
+    output: OutputFlag,
     /// Declare this disk encrypted, so that SQS's queues may have SqsManagedSseEnabled
     #[arg(long, env = "TIDELOG__SQS__DISKS_ARE_ENCRYPTED")]
     disks_are_encrypted: bool,
@@ -61,6 +73,14 @@ pub(crate) fn run(flags: &Flags) -> Result<()> {
     fail_stop::on_panic();
     logging::start(&flags.log)?;
     raise_limit();
+    if flags.port == 0 && flags.data_dir.is_some() {
+        let text = "a cluster in --data-dir needs the same ports at each start; choose a --port other than 0";
+        return Err(Failure::usage(text).into());
+    }
+    let free = (flags.port == 0)
+        .then(|| FreePorts::find(flags.brokers))
+        .transpose()?;
+    let port = free.as_ref().map_or(flags.port, |free| free.first);
     let temporary = match flags.data_dir {
         Some(_) => None,
         None => Some(
@@ -75,7 +95,7 @@ pub(crate) fn run(flags: &Flags) -> Result<()> {
         (None, temporary) => temporary.as_ref().context("a temporary folder")?.path(),
     };
     let configs = (0..flags.brokers)
-        .map(|index| config(index, flags, dir))
+        .map(|index| config(index, flags, port, dir))
         .collect::<Result<Vec<_>>>()?;
     let banner = Banner {
         default_port: flags.port == DEFAULT_PORT,
@@ -83,11 +103,11 @@ pub(crate) fn run(flags: &Flags) -> Result<()> {
         is_temporary: temporary.is_some(),
         bucket: flags.bucket.as_deref(),
     };
-    runtime()?.block_on(serve(configs, &banner))
+    runtime()?.block_on(serve(configs, flags, &banner))
 }
 
-fn config(index: u32, flags: &Flags, dir: &Path) -> Result<Config> {
-    let config = Config::for_dev(index, flags.brokers, flags.port, dir);
+fn config(index: u32, flags: &Flags, port: u16, dir: &Path) -> Result<Config> {
+    let config = Config::for_dev(index, flags.brokers, port, dir);
     let mut config = config.map_err(|error| Failure::usage(error.to_string()))?;
     VERSION.clone_into(&mut config.version);
     config.schema_compiler = super::schema::compiler();
@@ -96,8 +116,15 @@ fn config(index: u32, flags: &Flags, dir: &Path) -> Result<Config> {
     Ok(config)
 }
 
-async fn serve(configs: Vec<Config>, banner: &Banner<'_>) -> Result<()> {
-    let signalled = interrupt::listen()?;
+async fn serve(configs: Vec<Config>, flags: &Flags, banner: &Banner<'_>) -> Result<()> {
+    let signalled = interrupt::listen()?.child_token();
+    if flags.until_stdin_ends {
+        let stop = signalled.clone();
+        std::thread::spawn(move || {
+            let _ = io::copy(&mut io::stdin(), &mut io::sink());
+            stop.cancel();
+        });
+    }
     // Start the brokers concurrently, because a broker may not become ready until a majority is
     // running.
     let servers = start_all(configs).await?;
@@ -105,8 +132,12 @@ async fn serve(configs: Vec<Config>, banner: &Banner<'_>) -> Result<()> {
     tokio::select! {
         _ = join_all(servers.iter().map(Server::ready)) => {
             let addresses: Vec<&Addresses> = servers.iter().map(Server::addresses).collect();
-            crate::stderr::lines(&banner.text(&addresses, std::process::id()));
-            output::line(&bootstrap(&addresses))?;
+            if flags.output.output == OutputFormat::Json {
+                output::json_line(&ClusterOutput::of(&addresses))?;
+            } else {
+                crate::stderr::lines(&banner.text(&addresses, std::process::id()));
+                output::line(&bootstrap(&addresses))?;
+            }
         }
         () = signalled.cancelled() => {}
     }
@@ -146,7 +177,7 @@ async fn start(config: Config) -> Result<Server> {
     let id = config.broker_id;
     let console = super::console::of_broker(&config);
     match Server::start_with(config, console).await {
-        Err(StartError::Bind { address, source, .. }) if source.kind() == std::io::ErrorKind::AddrInUse => {
+        Err(StartError::Bind { address, source, .. }) if source.kind() == io::ErrorKind::AddrInUse => {
             Err(anyhow::anyhow!(
                 "broker {id} cannot listen on {address}: {source}; stop the other `tidelog dev` if one is \
                  running, or choose other ports with --port"
@@ -160,6 +191,31 @@ async fn start(config: Config) -> Result<Server> {
 fn bootstrap(addresses: &[&Addresses]) -> String {
     let clients = addresses.iter().flat_map(|addresses| addresses.client.values());
     clients.map(String::as_str).collect::<Vec<_>>().join(",")
+}
+
+/// The JSON output. The addresses of single listeners are the first broker's.
+#[derive(Debug, Serialize)]
+struct ClusterOutput<'a> {
+    bootstrap: String,
+    kafka_bootstrap: String,
+    http: &'a str,
+    sqs: Option<&'a str>,
+    registry: Option<&'a str>,
+    amqp: Option<&'a str>,
+}
+
+impl<'a> ClusterOutput<'a> {
+    fn of(addresses: &[&'a Addresses]) -> Self {
+        let (first, kafka) = (addresses[0], addresses.iter().flat_map(|one| one.kafka.values()));
+        Self {
+            bootstrap: bootstrap(addresses),
+            kafka_bootstrap: kafka.map(String::as_str).collect::<Vec<_>>().join(","),
+            http: &first.http,
+            sqs: first.sqs.as_deref(),
+            registry: first.registry.as_deref(),
+            amqp: first.amqp.as_deref(),
+        }
+    }
 }
 
 /// The information printed for the user at startup.

@@ -519,7 +519,7 @@ mod tests {
     use tidelog_types::TopicId;
 
     use super::*;
-    use crate::testing::{FakeCluster, TOPIC, batch, partition};
+    use crate::fake::{FakeCluster, TOPIC, batch, partition};
 
     /// Calls `describe_cluster` and returns the id of the broker whose response was used.
     /// `cut_off_ms` lists the isolated brokers, each with the milliseconds since its last contact

@@ -8,7 +8,7 @@ use futures::StreamExt as _;
 use tokio::runtime::{Builder, Runtime};
 
 use super::*;
-use crate::testing::{FakeCluster, Reply, TEST_TIMEOUT, TOPIC, within};
+use crate::fake::{FakeCluster, Reply, TEST_TIMEOUT, TOPIC, within};
 
 fn record() -> Record {
     Record::to(TOPIC).value("a")

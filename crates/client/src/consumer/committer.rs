@@ -387,14 +387,14 @@ fn requests(wanted: Vec<PendingCommit>) -> Vec<Vec<PendingCommit>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::partition;
+    use crate::fake::partition;
 
     #[test]
     fn requests_are_split_by_count_and_metadata_size() {
         let one = |index: u32, metadata: usize| PendingCommit {
             slot: SlotId(1),
             partition: partition("t", index),
-            topic_id: crate::testing::topic_id("t"),
+            topic_id: crate::fake::topic_id("t"),
             offset: Offset(7),
             leader_epoch: None,
             metadata: "m".repeat(metadata),

@@ -144,7 +144,7 @@ pub(super) fn closed() -> Error {
 mod tests {
     use super::super::slot::ReadState;
     use super::*;
-    use crate::testing::assigned;
+    use crate::fake::assigned;
 
     #[test]
     fn member_waits_for_revocation_of_deleted_topic() {

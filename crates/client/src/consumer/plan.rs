@@ -345,7 +345,7 @@ mod tests {
     use super::*;
     use crate::consumer::options::{FetchOptions, StartAt};
     use crate::consumer::slots::VerifiedFetch;
-    use crate::testing::{assigned, batch};
+    use crate::fake::{assigned, batch};
 
     struct Planner {
         slots: Slots,

@@ -477,7 +477,7 @@ mod tests {
 
     use super::*;
     use crate::error::ErrorKind;
-    use crate::testing::{assigned, batch, partition};
+    use crate::fake::{assigned, batch, partition};
 
     /// Returns the errors that a polling loop receives in ninety seconds.
     async fn collect_errors(shared: &Shared) -> Vec<Error> {

@@ -483,7 +483,7 @@ mod tests {
     use tidelog_record::EmptiedRange;
 
     use super::*;
-    use crate::testing::{assigned, batch, value_at};
+    use crate::fake::{assigned, batch, value_at};
 
     fn slot(at: u64) -> Slot {
         let mut slot = Slot::new(assigned("t", 0), None);

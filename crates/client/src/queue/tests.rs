@@ -10,8 +10,8 @@ use tokio::time::Instant;
 use super::ledger::{Ledger, Settings};
 use super::{Message, Worker};
 use crate::error::ErrorKind;
+use crate::fake::{FakeCluster, FakeWork, TEST_TIMEOUT, within};
 use crate::queue_types::{Outcome, QueueMessage, QueueRecord};
-use crate::testing::{FakeCluster, FakeWork, TEST_TIMEOUT, within};
 
 const HOUR_MS: u64 = 3_600_000;
 

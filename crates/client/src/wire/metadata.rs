@@ -108,7 +108,7 @@ fn topic(topic: v1::TopicMetadata, index: u64) -> Result<TopicUpdate> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::FakeCluster;
+    use crate::fake::FakeCluster;
 
     #[tokio::test]
     async fn more_topics_than_one_request_takes_are_all_looked_up() {

@@ -67,7 +67,7 @@ mod tests {
     use tidelog_types::TopicId;
 
     use super::*;
-    use crate::testing::partition;
+    use crate::fake::partition;
 
     fn set(indexes: impl IntoIterator<Item = u32>) -> BTreeSet<AssignedPartition> {
         of_topic(1, indexes)

@@ -4,8 +4,8 @@ use tidelog_types::ErrorCode;
 use super::super::options::OffsetReset;
 use super::*;
 use crate::error::ErrorKind;
+use crate::fake::{assigned, batch, partition};
 use crate::offsets::OffsetAt;
-use crate::testing::{assigned, batch, partition};
 
 fn slots(partitions: u32) -> Slots {
     let mut slots = Slots::new(FetchOptions::default());

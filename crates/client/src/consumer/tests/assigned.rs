@@ -4,7 +4,7 @@ use tidelog_types::ErrorCode;
 
 use super::*;
 use crate::OffsetReset;
-use crate::testing::{FakeCluster, Leadership, TEST_TIMEOUT, batch, partition};
+use crate::fake::{FakeCluster, Leadership, TEST_TIMEOUT, batch, partition};
 
 #[tokio::test]
 async fn records_arrive_in_order_from_mid_batch() {

@@ -1,7 +1,7 @@
 //! Tests of leaders and coordinators that are replaced while they are silent.
 
 use super::*;
-use crate::testing::{FakeCluster, Leadership, batch, partition};
+use crate::fake::{FakeCluster, Leadership, batch, partition};
 
 #[tokio::test]
 async fn long_poll_at_frozen_leader_moves_to_its_successor() {

@@ -6,7 +6,7 @@ mod leases;
 use tidelog_types::ErrorCode;
 
 use super::*;
-use crate::testing::{FakeCluster, TEST_TIMEOUT, batch, partition, topic_id};
+use crate::fake::{FakeCluster, TEST_TIMEOUT, batch, partition, topic_id};
 
 /// Starts a cluster with ten records in every partition of the topic.
 async fn cluster(partitions: u32) -> FakeCluster {

@@ -6,7 +6,7 @@ mod group;
 mod unreachable;
 
 use super::*;
-use crate::testing::within;
+use crate::fake::within;
 
 /// Returns the offsets of the next `count` records.
 async fn offsets(consumer: &mut Consumer, count: usize) -> Vec<u64> {

@@ -8,8 +8,8 @@ use tracing_subscriber::fmt::MakeWriter;
 
 use super::*;
 use crate::Record;
+use crate::fake::{FakeCluster, Leadership, batch};
 use crate::producer::ProducerBuilder;
-use crate::testing::{FakeCluster, Leadership, batch};
 
 /// An address without a listener.
 const NOWHERE: &str = "127.0.0.1:1";

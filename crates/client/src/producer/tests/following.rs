@@ -1,7 +1,7 @@
 //! Tests of leaders that are replaced while they are silent. No request times out within a test.
 
 use super::*;
-use crate::testing::{Leadership, within};
+use crate::fake::{Leadership, within};
 
 const SUCCESSOR: Leadership = Leadership { by: 2, epoch: 2 };
 

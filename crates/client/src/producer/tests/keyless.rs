@@ -1,7 +1,7 @@
 //! Tests of where keyless records go while some partitions are unavailable.
 
 use super::*;
-use crate::testing::{Leadership, within};
+use crate::fake::{Leadership, within};
 
 fn keyless(value: impl ToString) -> Record {
     Record::to(TOPIC).value(value.to_string())

@@ -13,8 +13,8 @@ use tidelog_types::ErrorCode;
 
 use super::*;
 use crate::error::ErrorKind;
+use crate::fake::{FakeCluster, Reply, TOPIC};
 use crate::record::Record;
-use crate::testing::{FakeCluster, Reply, TOPIC};
 
 const LONG: Duration = Duration::from_mins(1);
 

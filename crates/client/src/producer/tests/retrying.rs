@@ -1,7 +1,7 @@
 //! Tests of ordering, retries and the errors of failed records.
 
 use super::*;
-use crate::testing::Leadership;
+use crate::fake::Leadership;
 
 fn impatient(usual: ProducerBuilder) -> ProducerBuilder {
     usual.delivery_timeout(Duration::from_millis(300))

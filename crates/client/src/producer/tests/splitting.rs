@@ -1,7 +1,7 @@
 //! Tests of batch splitting: one bad record does not fail the others in its batch.
 
 use super::*;
-use crate::testing::within;
+use crate::fake::within;
 
 /// Sets a long linger, so that records enqueued together form one batch.
 fn packed(usual: ProducerBuilder) -> ProducerBuilder {

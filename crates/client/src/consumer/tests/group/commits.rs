@@ -4,7 +4,7 @@ use tidelog_proto::v1::OffsetToCommit;
 
 use super::*;
 use crate::consumer::OffsetAndMetadata;
-use crate::testing::partition;
+use crate::fake::partition;
 
 #[tokio::test]
 async fn unordered_marks_commit_only_contiguous_run() {

@@ -3,7 +3,7 @@
 use futures::FutureExt as _;
 
 use super::*;
-use crate::testing::FakeSession;
+use crate::fake::FakeSession;
 
 /// Returns a member that has read one record, buffered nine, and then received this lease.
 async fn member_with_lease(lease_ms: Option<u32>) -> (FakeCluster, Consumer, FakeSession) {
