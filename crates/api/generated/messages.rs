@@ -3753,6 +3753,10 @@ pub struct QueueWorker {
     pub sessions: u32,
     #[prost(uint64, tag = "3")]
     pub acquired: u64,
+    /// True if one of its sessions gets no further messages until it has finished those that it holds. A record that may
+    /// have crashed its earlier workers gets its last delivery there, alone.
+    #[prost(bool, tag = "4")]
+    pub drained: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct QueueConfig {
