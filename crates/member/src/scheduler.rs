@@ -174,6 +174,13 @@ impl<T> Scheduler<T> {
         })
     }
 
+    /// True if a partition has no unfinished record and no result.
+    pub fn is_idle(&self, id: TopicIdPartition) -> bool {
+        self.partitions
+            .get(&id)
+            .is_none_or(|partition| partition.count == 0)
+    }
+
     /// True if [`Self::start`] may return a turn.
     pub fn may_start(&self) -> bool {
         self.running < self.settings.concurrency && !self.turns.is_empty()

@@ -72,8 +72,8 @@ async fn short_examples_print_expected_output() -> Result<()> {
         &[
             "charged 12.50",
             "charged 7.00",
-            "dead letter \"a lot\" from payments-0@1, tried 1 time(s): invalid float literal",
-            "dead letter \"bank is down\" from payments-0@3, tried 4 time(s): the bank does not answer",
+            "dead letter \"a lot\" from offset 1, in attempt 1: invalid float literal",
+            "dead letter \"5000\" from offset 3, in attempt 3: the bank does not answer",
         ],
     )?;
     ensure_contains(

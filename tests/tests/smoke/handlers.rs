@@ -59,7 +59,7 @@ async fn keys_run_together_and_in_order_through_retries_and_dead_letters() -> Re
     let runner = client.group("payment").topics(["orders"]).concurrency(4);
     let runner = runner
         .retry(PAUSE..=PAUSE)
-        .timeout(Duration::from_secs(2))
+        .attempt_timeout(Duration::from_secs(2))
         .dead_letters("dead");
     let monitor = runner.monitor();
     assert_eq!(monitor.ready().unwrap_err().kind, "not_running");

@@ -68,14 +68,14 @@ impl Feed {
     }
 
     /// Marks the `finished` records, and returns the status.
-    pub(crate) fn status<'a>(
+    pub(crate) fn status(
         &self,
-        finished: impl IntoIterator<Item = (SlotId, &'a ConsumedRecord)>,
+        finished: impl IntoIterator<Item = (SlotId, Offset)>,
         now: Instant,
     ) -> Status {
         self.shared.with_lease(now, |slots, has_lease| {
-            for (id, record) in finished {
-                self.shared.mark_in(slots, id, Offset(record.offset));
+            for (id, offset) in finished {
+                self.shared.mark_in(slots, id, offset);
             }
             Status {
                 has_lease,
@@ -95,8 +95,11 @@ impl Feed {
     }
 
     /// Stops fetching partitions that are held back for long, so that others have memory.
-    pub(crate) fn pause(&self, ids: &[SlotId]) {
-        self.shared.change(|slots| slots.pause(ids));
+    pub(crate) fn pause(&self, mut ids: Vec<SlotId>) {
+        self.shared.change(|slots| {
+            ids.retain(|id| slots.by_id.get(id).is_some_and(|slot| slot.is_held_back));
+            slots.pause(&ids);
+        });
     }
 
     /// Returns the number of offsets from each partition's first unfinished record to its end.

@@ -23,6 +23,9 @@ use crate::error::{Error, Result};
 use crate::record::ConsumedRecord;
 use crate::wire::session::AssignedPartition;
 
+/// Interval at which a runner compares its lease with the wall clock too.
+const LEASE_CHECK: Duration = Duration::from_micros(100);
+
 /// Shared state of a consumer.
 #[derive(Debug)]
 pub(super) struct Shared {
@@ -76,6 +79,8 @@ struct State {
     /// The end of a member's lease; `None` without a group. The wall clock counts too, because the
     /// monotonic clock stands still while the machine sleeps.
     lease_end: Option<(Instant, SystemTime)>,
+    /// The lease is known to hold before this time.
+    checked_until: Instant,
 }
 
 impl State {
@@ -105,6 +110,7 @@ impl Shared {
                 is_watched: false,
                 leaves_permanently: false,
                 lease_end: None,
+                checked_until: Instant::now(),
             }),
             ready: Notify::new(),
             work: Notify::new(),
@@ -148,7 +154,10 @@ impl Shared {
     pub(super) fn deliver_until(&self, end: Option<Instant>) {
         let (wall, now) = (SystemTime::now(), Instant::now());
         let end = end.unwrap_or(now);
-        self.state.lock().lease_end = Some((end, wall + end.saturating_duration_since(now)));
+        let mut state = self.state.lock();
+        state.lease_end = Some((end, wall + end.saturating_duration_since(now)));
+        state.checked_until = state.checked_until.min(end);
+        drop(state);
         self.ready.notify_one();
         self.work.notify_one();
     }
@@ -384,7 +393,11 @@ impl Shared {
     /// Accesses the partition states, with true if records may be handed out `now`.
     pub(super) fn with_lease<T>(&self, now: Instant, access: impl FnOnce(&mut Slots, bool) -> T) -> T {
         let mut state = self.state.lock();
-        let has_lease = state.end.is_none() && state.may_deliver(now);
+        if now >= state.checked_until && state.may_deliver(now) {
+            let next_check = now + LEASE_CHECK;
+            state.checked_until = state.lease_end.map_or(next_check, |(end, _)| end.min(next_check));
+        }
+        let has_lease = state.end.is_none() && now < state.checked_until;
         access(&mut state.slots, has_lease)
     }
 

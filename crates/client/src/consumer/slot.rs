@@ -108,6 +108,8 @@ pub(super) struct Slot {
     /// any later owner of the partition starts at the same offset.
     pub(super) must_commit_start: bool,
     pub(super) grant: Arc<Grant>,
+    /// True if a runner holds the partition on behalf of all its records.
+    pub(super) is_for_handlers: bool,
     /// True while the handlers have no room for its records. It is still fetched.
     pub(super) is_held_back: bool,
     /// The metadata of the group's last commit.
@@ -149,6 +151,7 @@ impl Slot {
             is_out_of_range: false,
             must_commit_start: false,
             grant: Arc::default(),
+            is_for_handlers: false,
             is_held_back: false,
             committed_metadata: String::new(),
             rewound_to: None,
@@ -190,12 +193,6 @@ impl Slot {
         let start = self.marks.last_committed();
         self.seek(StartAt::Offset(start.0));
         self.start = Start::Needed(Lookup::Committed);
-        let old = std::mem::take(&mut self.grant);
-        old.ended.cancel();
-        if old.is_leaving() {
-            self.grant.leave();
-        }
-        (self.is_held_back, self.paused) = (false, self.paused && !self.is_held_back);
         self.rewound_to = Some(start);
     }
 
@@ -221,6 +218,9 @@ impl Slot {
         if self.was_reset && self.marks.begins_at_most(offset) {
             self.marks.skip_to(offset);
         } else if !keeps_marks.is_some_and(|waits_for_tasks| self.marks.go_back(offset, waits_for_tasks)) {
+            if !self.marks.is_settled() {
+                self.renew_grant();
+            }
             self.marks = Marks::from(offset);
         }
         if std::mem::take(&mut self.must_commit_start) {
@@ -228,6 +228,16 @@ impl Slot {
         }
         self.was_reset = false;
         self.recovered();
+    }
+
+    /// Ends the delivered records' grant, because their offsets may now come again.
+    fn renew_grant(&mut self) {
+        let old = std::mem::take(&mut self.grant);
+        old.ended.cancel();
+        if old.is_leaving() {
+            self.grant.leave();
+        }
+        (self.is_held_back, self.paused) = (false, self.paused && !self.is_held_back);
     }
 
     /// Requests a new position because the old one is out of range. Buffered records are delivered
@@ -428,7 +438,11 @@ impl Slot {
             key: record.key,
             value: record.value,
             headers: record.headers,
-            ticket: Ticket::holding(&self.grant),
+            ticket: if self.is_for_handlers {
+                Ticket::watching(Some(Arc::clone(&self.grant)))
+            } else {
+                Ticket::holding(&self.grant)
+            },
         }
     }
 

@@ -362,6 +362,7 @@ impl Slots {
                 break;
             };
             next.should_fetch |= self.read(id, |slot| {
+                slot.is_for_handlers = true;
                 while let Some(record) = slot.next(now) {
                     match record {
                         Ok(record) => slot.is_held_back = !take(id, record),
@@ -607,12 +608,10 @@ fn has_reached(slot: &Slot, end: u64) -> bool {
 }
 
 pub(crate) fn decoded_bytes(record: &ConsumedRecord) -> usize {
-    let headers = record
-        .headers
-        .iter()
-        .map(|header| 2 + header.key.len() + header.value.map_or(0, <[u8]>::len));
-    let parts = [&record.key, &record.value].into_iter().flatten();
-    size_of::<ConsumedRecord>() + parts.map(bytes::Bytes::len).chain(headers).sum::<usize>()
+    let headers = record.headers.iter();
+    let headers = headers.map(|header| 2 + header.key.len() + header.value.map_or(0, <[u8]>::len));
+    let length = |part: &Option<bytes::Bytes>| part.as_ref().map_or(0, bytes::Bytes::len);
+    size_of::<ConsumedRecord>() + length(&record.key) + length(&record.value) + headers.sum::<usize>()
 }
 
 fn is_at_end(slot: &Slot, ends: Option<&Ends>) -> bool {

@@ -1,32 +1,26 @@
 //! The arguments of a handler.
 
 use std::ops::Deref;
+use std::sync::Arc;
 
 use crate::failure::Failure;
-use crate::grant::Ticket;
 use crate::record::ConsumedRecord;
 
 /// One attempt at a record, which it dereferences to. A queue's record has no topic id or leader
 /// epoch, so those are 0.
 #[derive(Debug, Clone)]
 pub struct Delivery {
-    record: ConsumedRecord,
+    record: Arc<ConsumedRecord>,
     attempt: u32,
 }
 
 impl Delivery {
     /// Creates a delivery, also for a unit test. The first attempt is 1.
-    pub fn new(record: &ConsumedRecord, attempt: u32) -> Self {
-        let record = ConsumedRecord {
-            topic: record.topic.clone(),
-            key: record.key.clone(),
-            value: record.value.clone(),
-            headers: record.headers.clone(),
-            // A delivery that the application keeps must not delay a rebalance.
-            ticket: Ticket::watching(record.ticket.grant().cloned()),
-            ..*record
-        };
-        Self { record, attempt }
+    pub fn new(record: impl Into<Arc<ConsumedRecord>>, attempt: u32) -> Self {
+        Self {
+            record: record.into(),
+            attempt,
+        }
     }
 
     /// Returns the number of this attempt, from 1. A queue counts across crashes. In a group, each
@@ -49,7 +43,7 @@ impl Delivery {
 
     /// Returns the record, whose fields can be moved.
     pub fn into_record(self) -> ConsumedRecord {
-        self.record
+        Arc::unwrap_or_clone(self.record)
     }
 }
 

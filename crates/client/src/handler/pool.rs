@@ -20,7 +20,7 @@ use super::call::Limits;
 use super::monitor::{Stats, Warnings};
 use crate::consumer::{Feed, SlotId, Status, decoded_bytes};
 use crate::error::{Error, Result};
-use crate::grant::Grant;
+use crate::grant::{Grant, Ticket};
 use crate::record::{ConsumedRecord, Record};
 
 /// Maximum number of records that come in while the lock is held.
@@ -53,28 +53,33 @@ pub(super) struct Policy {
     pub(super) transactional_id: Option<String>,
 }
 
-/// An unfinished record. Its ticket keeps the partition from moving.
+/// An unfinished record. It is small, because it moves often.
 #[derive(Debug)]
 pub(super) struct Entry {
-    pub(super) record: ConsumedRecord,
+    pub(super) record: Arc<ConsumedRecord>,
+    pub(super) history: Option<Box<History>>,
     slot: SlotId,
-    pub(super) outputs: Vec<Record>,
-    pub(super) failure: Option<Box<LastFailure>>,
     /// The number of times that [`PINNED_BYTES`] have come in while it waited.
     sweeps: u8,
 }
 
-#[derive(Debug)]
-pub(super) struct LastFailure {
-    pub(super) reason: String,
+/// The result of a record's last attempt, unless that simply finished it.
+#[derive(Debug, Default)]
+pub(super) struct History {
+    pub(super) outputs: Vec<Record>,
+    pub(super) failure: Option<String>,
     /// The number of the handler's attempts, once only the dead letter is retried.
     pub(super) dead_after: Option<u32>,
 }
 
 impl Entry {
+    pub(super) fn failure(&self) -> Option<&str> {
+        self.history.as_ref()?.failure.as_deref()
+    }
+
     /// Copies the record out of its batch.
     fn detach(&mut self) {
-        let record = &mut self.record;
+        let record = Arc::make_mut(&mut self.record);
         for part in [&mut record.key, &mut record.value].into_iter().flatten() {
             *part = Bytes::copy_from_slice(part);
         }
@@ -88,6 +93,8 @@ pub(super) struct Source {
     pub(super) topic: TopicName,
     slot: SlotId,
     grant: Arc<Grant>,
+    /// Keeps the partition from moving until the scheduler has none of its records.
+    hold: Ticket,
     /// The number of ticks for which it has been held back, if it is.
     full_ticks: Option<u8>,
 }
@@ -127,7 +134,7 @@ pub(super) struct Pool {
 /// A turn in a worker's hands.
 pub(super) struct Work {
     pub(super) turn: Turn<Entry>,
-    pub(super) started: Instant,
+    pub(super) started: Duration,
     /// True if no other worker was woken for the next turn.
     pub(super) owes_wake: bool,
 }
@@ -198,10 +205,12 @@ impl Pool {
             Some(source) if record.ticket.is_of(&source.grant) => source,
             _ => {
                 state.scheduler.lose(id);
+                let grant = record.ticket.grant().cloned().unwrap_or_default();
                 let source = Source {
                     topic: record.topic.clone(),
                     slot,
-                    grant: record.ticket.grant().cloned().unwrap_or_default(),
+                    hold: Ticket::holding(&grant),
+                    grant,
                     full_ticks: None,
                 };
                 state.sources.entry(id).insert_entry(source).into_mut()
@@ -215,10 +224,9 @@ impl Pool {
         let bytes = decoded_bytes(&record);
         state.taken_bytes += bytes;
         let entry = Entry {
-            record,
+            record: Arc::new(record),
+            history: None,
             slot,
-            outputs: Vec::new(),
-            failure: None,
             sweeps: 0,
         };
         let has_room = state
@@ -239,6 +247,7 @@ impl Pool {
                 state.scheduler.lose(*id);
             } else if source.grant.is_leaving() {
                 state.scheduler.revoke(*id);
+                self.resume(&state.scheduler, *id, source);
             }
             !is_lost
         });
@@ -263,11 +272,11 @@ impl Pool {
         let finished = finished.flat_map(|(work, _)| work.turn.jobs());
         let status = self
             .feed
-            .status(finished.map(|job| (job.value.slot, &job.value.record)), now);
+            .status(finished.map(|job| (job.value.slot, job.offset)), now);
         self.follow(state, status);
         match ended.take() {
             Some((work, outcome)) => {
-                state.is_quick = now - work.started < QUICK;
+                state.is_quick = time < work.started + QUICK;
                 self.end(state, work.turn, outcome, time);
             }
             None => state.is_waking = false,
@@ -281,7 +290,7 @@ impl Pool {
         }
         Some(Work {
             turn,
-            started: now,
+            started: time,
             owes_wake: state.is_quick,
         })
     }
@@ -289,7 +298,7 @@ impl Pool {
     fn end(&self, state: &mut State, mut turn: Turn<Entry>, outcome: Outcome, time: Duration) {
         let (id, entry) = (turn.partition, &mut turn.first.value);
         match outcome {
-            Outcome::Finished | Outcome::Kept(_) if entry.failure.is_none() => {
+            Outcome::Finished | Outcome::Kept(_) if entry.failure().is_none() => {
                 state.stats.finished += 1 + turn.rest.len() as u64;
             }
             Outcome::Finished | Outcome::Kept(_) => {}
@@ -311,8 +320,13 @@ impl Pool {
         }
     }
 
+    /// Lets a partition move once it is leaving and idle, or else takes more of its records.
     fn resume(&self, scheduler: &Scheduler<Entry>, id: TopicIdPartition, source: &mut Source) {
-        if source.full_ticks.take_if(|_| scheduler.wants_more(id)).is_some() {
+        if source.grant.is_leaving() {
+            if scheduler.is_idle(id) {
+                source.hold.release();
+            }
+        } else if source.full_ticks.take_if(|_| scheduler.wants_more(id)).is_some() {
             self.feed.resume(source.slot);
         }
     }
@@ -326,16 +340,20 @@ impl Pool {
             blocked.extend((source.full_ticks == Some(4)).then_some(source.slot));
         }
         if !blocked.is_empty() {
-            self.feed.pause(&blocked);
+            self.feed.pause(blocked);
         }
         self.wake(state);
     }
 
-    /// Removes the records whose outputs can be committed now.
-    pub(super) fn take_results(&self) -> Vec<Entry> {
+    /// Removes the records whose outputs can be committed now. Each keeps its partition from moving.
+    pub(super) fn take_results(&self) -> Vec<(Entry, Ticket)> {
         let (state, now) = (&mut *self.state.lock(), Instant::now());
         self.follow(state, self.feed.status([], now));
-        let results = state.scheduler.take_results();
+        let held = |entry: Entry| {
+            let hold = entry.record.ticket.grant().map_or_default(Ticket::holding);
+            (entry, hold)
+        };
+        let results = state.scheduler.take_results().into_iter().map(held).collect();
         for (id, source) in &mut state.sources {
             self.resume(&state.scheduler, *id, source);
         }

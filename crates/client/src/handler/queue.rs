@@ -110,7 +110,7 @@ impl Shared {
         loop {
             let message = self.worker.recv().await?;
             let grant = Arc::<Grant>::default();
-            let record = record_of(&message, &grant);
+            let record = Arc::new(record_of(&message, &grant));
             let running = (
                 record.topic.clone(),
                 record.partition,
@@ -119,7 +119,10 @@ impl Shared {
             );
             self.state.lock().running.insert(number, running);
             let span = call::span(&self.client, &self.queue, &record, message.delivery());
-            let (delivery, handler) = (Delivery::new(&record, message.delivery()), handler.clone());
+            let (delivery, handler) = (
+                Delivery::new(Arc::clone(&record), message.delivery()),
+                handler.clone(),
+            );
             let lock = async {
                 while !message.is_lock_lost() {
                     runtime::sleep(TICK).await;
@@ -183,7 +186,7 @@ impl Shared {
             });
         let stuck = oldest.as_ref().filter(|one| one.age >= STUCK_AFTER).map(|one| {
             let message = format!(
-                "the handler has been running for {} s for {}-{} at offset {}; if it can hang, set a `timeout`",
+                "the handler has been running for {} s for {}-{} at offset {}; if it can hang, set `attempt_timeout`",
                 one.age.as_secs(),
                 one.topic,
                 one.partition,

@@ -76,7 +76,7 @@ impl<S> Runner<S> {
     }
 
     /// Cancels an attempt after this time, as a failure. There is no limit by default.
-    pub fn timeout(mut self, timeout: Duration) -> Self {
+    pub fn attempt_timeout(mut self, timeout: Duration) -> Self {
         self.limits.timeout = Some(bounded(timeout));
         self
     }
@@ -310,10 +310,10 @@ macro_rules! runner_options {
     };
 }
 
-runner_options!(WorkerBuilder: concurrency(handlers: usize), stop_timeout(timeout: Duration));
+runner_options!(WorkerBuilder: concurrency(handlers: usize), attempt_timeout(timeout: Duration), stop_timeout(timeout: Duration));
 runner_options!(GroupConsumerBuilder:
     concurrency(handlers: usize),
-    timeout(timeout: Duration),
+    attempt_timeout(timeout: Duration),
     stop_timeout(timeout: Duration),
     order(order: Order),
     retry(pauses: RangeInclusive<Duration>),

@@ -9,6 +9,7 @@ use tidelog_types::ErrorCode;
 use super::pool::{Entry, Pool};
 use crate::backoff;
 use crate::error::{Error, Result};
+use crate::grant::Ticket;
 use crate::transaction::TransactionalProducer;
 
 /// Time for which a killed instance can hold up committed readers. No handler runs within it.
@@ -21,7 +22,7 @@ pub(super) async fn commit_results(pool: &Pool, mut producer: TransactionalProdu
     let (mut pauses, mut results) = (backoff::delays(), VecDeque::new());
     loop {
         let is_last = is_done.load(Ordering::Acquire);
-        results.retain(|entry: &Entry| entry.record.is_current());
+        results.retain(|(entry, _): &(Entry, Ticket)| entry.record.is_current());
         if results.is_empty() {
             results.extend(pool.take_results());
         }
@@ -44,11 +45,13 @@ pub(super) async fn commit_results(pool: &Pool, mut producer: TransactionalProdu
 }
 
 /// Commits the first results.
-async fn commit(producer: &mut TransactionalProducer, results: &mut VecDeque<Entry>) -> Result<()> {
+async fn commit(producer: &mut TransactionalProducer, results: &mut VecDeque<(Entry, Ticket)>) -> Result<()> {
     let (mut transaction, mut bytes) = (producer.begin().await?, 0);
-    while let Some(entry) = results.pop_front_if(|_| bytes < MAX_BYTES) {
+    let mut holds = Vec::new();
+    while let Some((entry, hold)) = results.pop_front_if(|_| bytes < MAX_BYTES) {
+        holds.push(hold);
         transaction.covers(&entry.record);
-        for output in entry.outputs {
+        for output in entry.history.map_or_default(|history| history.outputs) {
             bytes += output.size_bytes();
             // The commit returns the failure.
             if transaction.enqueue(output).await.is_err() {

@@ -97,7 +97,7 @@ fn stuck(state: &State, time: Duration) -> Option<String> {
             "the handler has failed for {} in {}: {}; {}",
             place(&job.value.record),
             plural(job.failures as usize, "attempt"),
-            job.value.failure.as_ref().map_or("", |last| &last.reason),
+            job.value.failure().unwrap_or_default(),
             if is_retried {
                 "it is still retried"
             } else {
@@ -107,8 +107,8 @@ fn stuck(state: &State, time: Duration) -> Option<String> {
         None => {
             let (id, offset, started) = hanging().min_by_key(|(.., started)| *started)?;
             format!(
-                "the handler has been running for {} s for {}-{} at offset {offset}; if it can hang, set a \
-                 `timeout`",
+                "the handler has been running for {} s for {}-{} at offset {offset}; if it can hang, set \
+                 `attempt_timeout`",
                 time.saturating_sub(started).as_secs(),
                 state
                     .sources

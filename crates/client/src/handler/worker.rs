@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use super::call::{self, place};
 use super::dead_letters;
 use super::input::Delivery;
-use super::pool::{Entry, GiveUp, LastFailure, Pool, Work};
+use super::pool::{Entry, GiveUp, Pool, Work};
 use crate::client::Client;
 use crate::error::{Error, ErrorKind};
 use crate::failure::Failure;
@@ -47,7 +47,7 @@ impl Worker {
             };
             let (outcome, has_waited) = self.work(&mut work, handler.clone()).await;
             let began = *slice_began.get_or_insert(work.started);
-            let is_due = !has_waited && work.started - began >= TIME_SLICE;
+            let is_due = !has_waited && work.started >= began + TIME_SLICE;
             slice_began.take_if(|_| has_waited || is_due);
             if is_due {
                 tokio::task::yield_now().await;
@@ -63,12 +63,13 @@ impl Worker {
         R: Future<Output = Result<Vec<Record>, Failure>> + Send,
     {
         let Work { turn, owes_wake, .. } = work;
-        let last = turn.first.value.failure.take();
-        if let Some(last) = last.filter(|last| last.dead_after.is_some()) {
+        let history = &mut turn.first.value.history;
+        history.take_if(|history| history.dead_after.is_none());
+        if history.is_some() {
             self.pool.wake(&mut self.pool.state.lock());
-            return (Box::pin(self.bury(&mut turn.first, last)).await, true);
+            return (Box::pin(self.bury(&mut turn.first)).await, true);
         }
-        let delivery = |job: &Job<Entry>| Delivery::new(&job.value.record, job.failures + 1);
+        let delivery = |job: &Job<Entry>| Delivery::new(Arc::clone(&job.value.record), job.failures + 1);
         let (first, rest) = (delivery(&turn.first), turn.rest.iter().map(delivery).collect());
         let span = call::span(&self.client, &self.group, &first, first.attempt());
         let handling = async move { handler(first, rest).await };
@@ -96,17 +97,14 @@ impl Worker {
             .iter()
             .map(|one| size_of::<Record>() + one.size_bytes())
             .sum();
-        entry.outputs = outputs;
+        entry.history.get_or_insert_default().outputs = outputs;
         Outcome::Kept(bytes)
     }
 
     async fn failed(&self, job: &mut Job<Entry>, is_alone: bool, failure: Failure) -> Outcome {
         let (policy, attempts) = (&self.pool.policy, job.failures + 1);
         let is_last = failure.is_permanent() || policy.max_attempts.is_some_and(|max| attempts >= max);
-        let mut last = Box::new(LastFailure {
-            reason: failure.to_string(),
-            dead_after: None,
-        });
+        job.value.history.get_or_insert_default().failure = Some(failure.to_string());
         self.pool.state.lock().stats.failures += 1;
         if !job.value.record.is_current() {
             return Outcome::Failed;
@@ -116,15 +114,15 @@ impl Worker {
         // A pattern may match the dead-letter topic, whose copies would then never end.
         let has_copy =
             (policy.dead_letters.as_deref()).is_some_and(|topic| topic != job.value.record.topic.as_str());
-        let outcome = match policy.give_up {
+        match policy.give_up {
             _ if !(is_last && is_alone) => {
                 self.warn(&format!("{failed}; it will be retried"));
                 Outcome::Failed
             }
             _ if has_copy => {
                 self.warn(&format!("{failed}; it becomes a dead letter"));
-                last.dead_after = Some(attempts);
-                return self.bury(job, last).await;
+                job.value.history.get_or_insert_default().dead_after = Some(attempts);
+                self.bury(job).await
             }
             GiveUp::Skip => {
                 tracing::warn!(group, "{failed}; it is skipped");
@@ -143,17 +141,20 @@ impl Worker {
                 tracing::error!(group, "{failed}; {BLOCKED}");
                 Outcome::Blocked
             }
-        };
-        job.value.failure = Some(last);
-        outcome
+        }
     }
 
     /// Finishes a record by its dead letter.
-    async fn bury(&self, job: &mut Job<Entry>, last: Box<LastFailure>) -> Outcome {
+    async fn bury(&self, job: &mut Job<Entry>) -> Outcome {
         let topic = self.pool.policy.dead_letters.as_deref().unwrap_or_default();
-        let attempts = last.dead_after.unwrap_or_default();
-        let copy = dead_letters::copy(&job.value.record, (topic, &self.group), attempts, &last.reason);
-        job.value.failure = Some(last);
+        let attempts = job.value.history.as_ref().and_then(|history| history.dead_after);
+        let reason = job.value.failure().unwrap_or_default();
+        let copy = dead_letters::copy(
+            &job.value.record,
+            (topic, &self.group),
+            attempts.unwrap_or_default(),
+            reason,
+        );
         let outcome = match &self.producer {
             None => self.finished(&mut job.value, vec![copy]),
             Some(producer) => match producer.send(copy).await {

@@ -1,13 +1,37 @@
 //! The unfinished records of one partition.
 
-use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::hash_map::Entry;
+use std::collections::{BTreeMap, VecDeque};
+use std::hash::{BuildHasherDefault, Hasher};
 use std::time::Duration;
 
 use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{Offset, TopicIdPartition};
 
 use super::{Job, Turn};
+
+#[expect(clippy::disallowed_types, reason = "its hasher has no seed, so a run replays")]
+type Lanes<T> = std::collections::HashMap<u64, VecDeque<Job<T>>, BuildHasherDefault<LaneHasher>>;
+
+/// Only spreads a lane's bits, since a lane is a hash already.
+#[derive(Debug, Default)]
+struct LaneHasher(u64);
+
+impl Hasher for LaneHasher {
+    fn write(&mut self, bytes: &[u8]) {
+        bytes
+            .iter()
+            .for_each(|byte| self.write_u64(self.0 ^ u64::from(*byte)));
+    }
+
+    fn write_u64(&mut self, lane: u64) {
+        self.0 = lane.wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    }
+
+    fn finish(&self) -> u64 {
+        self.0
+    }
+}
 
 /// A turn that runs.
 #[derive(Debug)]
@@ -31,7 +55,7 @@ pub(super) struct Partition<T> {
     /// The records that can start, by offset.
     ready: VecDeque<Job<T>>,
     /// The lanes that have a first record, each with its further ones.
-    lanes: BTreeMap<u64, VecDeque<Job<T>>>,
+    lanes: Lanes<T>,
     pub(super) running: VecDeque<RunningTurn>,
     /// The records that have failed, each with the time of its retry.
     pub(super) waiting: BTreeMap<Offset, (Job<T>, Option<Duration>)>,
@@ -49,7 +73,7 @@ impl<T> Default for Partition<T> {
             count: 0,
             bytes: 0,
             ready: VecDeque::new(),
-            lanes: BTreeMap::new(),
+            lanes: Lanes::default(),
             running: VecDeque::new(),
             waiting: BTreeMap::new(),
             results: BTreeMap::new(),
@@ -197,8 +221,8 @@ impl<T> Partition<T> {
             self.dropped = self.dropped.into_iter().chain([job.offset]).min();
         }
         self.drop_results();
-        let busy: BTreeSet<_> = self.running.iter().filter_map(|turn| turn.lane).collect();
-        self.lanes = busy.into_iter().map(|lane| (lane, VecDeque::new())).collect();
+        let busy = self.running.iter().filter_map(|turn| turn.lane);
+        self.lanes = busy.map(|lane| (lane, VecDeque::new())).collect();
     }
 
     /// Forgets a revoked partition, except the lanes of its running turns.
