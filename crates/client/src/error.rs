@@ -35,8 +35,8 @@ pub enum ErrorKind {
     /// A record's key or value is not what the program expects: it is null, malformed, or of
     /// another type. Set the record aside, or fix its producer. Not retriable.
     Decode,
-    /// A handler has failed permanently, and its runner has [`GiveUp::Stop`](crate::handler::GiveUp).
-    /// Not retriable.
+    /// A handler has failed permanently, and its runner has
+    /// [`GiveUp::Stop`](crate::handler::GiveUp). Not retriable.
     GaveUp,
     /// The login or a certificate was refused, or this client is not permitted to make the call.
     /// Not retriable.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use futures::StreamExt as _;
 use parking_lot::Mutex;
-use tidelog_client::consumer::{Assigned, GroupConsumerBuilder};
+use tidelog_client::consumer::{Assignment, GroupConsumerBuilder};
 use tidelog_client::{Client, Consumer, Delivery, NewTopic};
 use tidelog_tests::steps::transactions::{TIMEOUT, record, start};
 use tidelog_tests::wait;
@@ -42,7 +42,7 @@ fn group(client: &Client) -> GroupConsumerBuilder {
 
 fn with(client: &Client, database: &Database) -> GroupConsumerBuilder {
     let database = Arc::clone(database);
-    let next = async move |at: Assigned| {
+    let next = async move |at: Assignment| {
         Ok(database
             .lock()
             .get(&(at.topic_id.to_string(), at.partition))

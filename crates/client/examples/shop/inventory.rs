@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use rusqlite::{Connection, OptionalExtension as _, TransactionBehavior, named_params};
-use tidelog_client::consumer::Assigned;
+use tidelog_client::consumer::Assignment;
 use tidelog_client::handler::stop_signal;
 use tidelog_client::{Client, Delivery, Json, Result};
 
@@ -25,7 +25,7 @@ pub(crate) fn open(folder: &Path) -> rusqlite::Result<Database> {
 
 pub(crate) async fn serve(client: &Client, database: Database) -> Result<()> {
     let offsets = database.clone();
-    let stored = async move |at: Assigned| offsets.call(move |db| next_offset(db, &at)).await;
+    let stored = async move |at: Assignment| offsets.call(move |db| next_offset(db, &at)).await;
     let handler = async move |(at, Json(order)): (Delivery, Json<OrderPlaced>)| {
         database.call(move |db| reserve(db, &at, &order)).await
     };
@@ -33,7 +33,7 @@ pub(crate) async fn serve(client: &Client, database: Database) -> Result<()> {
     inventory.concurrency(6).run(stop_signal(), handler).await
 }
 
-fn next_offset(db: &Connection, at: &Assigned) -> rusqlite::Result<Option<u64>> {
+fn next_offset(db: &Connection, at: &Assignment) -> rusqlite::Result<Option<u64>> {
     let sql = "SELECT next FROM offsets WHERE topic_id = ? AND part = ?";
     let next = db.query_row(sql, (at.topic_id.to_string(), at.partition), |row| row.get(0));
     next.map(i64::cast_unsigned).optional()

@@ -20,7 +20,7 @@ use super::membership::{Directive, Membership, Reconciler, Session};
 use super::options::{FetchOptions, OffsetReset, StartAt, fetch_setters};
 use super::shared::Shared;
 use super::slots::CommitMetadata;
-use super::store::{Assigned, Store};
+use super::store::{Assignment, Store};
 use super::{Consumer, Member, added};
 use crate::client::Client;
 use crate::error::{Error, ErrorKind, Result};
@@ -152,17 +152,17 @@ impl GroupConsumerBuilder {
     /// that partition waits. Marked records are still committed, so that the group's lag is right.
     ///
     /// ```no_run
-    /// # use tidelog_client::consumer::Assigned;
-    /// # async fn next_offset(_: &Assigned) -> std::io::Result<Option<u64>> { Ok(None) }
+    /// # use tidelog_client::consumer::Assignment;
+    /// # async fn next_offset(_: &Assignment) -> std::io::Result<Option<u64>> { Ok(None) }
     /// # fn example(client: tidelog_client::Client) {
     /// let group = client.group("ledger").topics(["orders"]);
-    /// let group = group.offsets_from(async move |at: Assigned| Ok(next_offset(&at).await?));
+    /// let group = group.offsets_from(async move |at: Assignment| Ok(next_offset(&at).await?));
     /// # }
     /// ```
     #[must_use]
     pub fn offsets_from<F, R>(mut self, next_offset: F) -> Self
     where
-        F: FnOnce(Assigned) -> R + Clone + Send + 'static,
+        F: FnOnce(Assignment) -> R + Clone + Send + 'static,
         R: Future<Output = Result<Option<u64>, Failure>> + Send + 'static,
     {
         self.store = Some(Store::new(next_offset));
@@ -241,7 +241,7 @@ impl GroupConsumerBuilder {
             listener: self.listener,
             store: self.store,
             lookups: JoinSet::new(),
-            // The coordinator removes a member that has not released a partition within its interval.
+            // The coordinator removes a member that keeps a partition for its whole interval.
             handover_timeout: self.handover_timeout.min(self.max_poll_interval / 10 * 9),
             directives: directive_rx,
             commands,

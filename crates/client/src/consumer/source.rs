@@ -32,7 +32,7 @@ pub(crate) struct Positions {
     slots: Vec<SlotId>,
 }
 
-type Covered = BTreeMap<SlotId, BTreeSet<Offset>>;
+type Coverage = BTreeMap<SlotId, BTreeSet<Offset>>;
 
 impl Source {
     pub(super) fn new(group: Arc<str>, shared: Arc<Shared>) -> Self {
@@ -101,8 +101,8 @@ impl Source {
         found.map_err(|(objection, partition)| self.refuse(objection, partition))
     }
 
-    fn covered(&self, slots: &Slots) -> Result<Covered, Objection> {
-        let mut covered = Covered::new();
+    fn covered(&self, slots: &Slots) -> Result<Coverage, Objection> {
+        let mut covered = Coverage::new();
         if self.named.is_empty() {
             slots.inputs.check_unnamed(open_count(slots))?;
             let open = slots.by_id.iter().filter(|(_, slot)| !slot.marks.is_settled());

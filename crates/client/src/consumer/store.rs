@@ -29,7 +29,7 @@ const GROUP_TIMEOUT: Duration = Duration::from_secs(2);
 /// [`offsets_from`](super::GroupConsumerBuilder::offsets_from).
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Assigned {
+pub struct Assignment {
     /// The topic's name.
     pub topic: TopicName,
     /// The key under which to store offsets. A later topic of the same name has another id.
@@ -41,7 +41,7 @@ pub struct Assigned {
     pub epoch: u32,
 }
 
-type Lookup = dyn Fn(Assigned) -> BoxFuture<'static, Result<Option<u64>, Failure>> + Send + Sync;
+type Lookup = dyn Fn(Assignment) -> BoxFuture<'static, Result<Option<u64>, Failure>> + Send + Sync;
 
 /// The application's function that returns a partition's next offset.
 #[derive(Clone)]
@@ -50,7 +50,7 @@ pub(crate) struct Store(Arc<Lookup>);
 impl Store {
     pub(super) fn new<F, R>(look_up: F) -> Self
     where
-        F: FnOnce(Assigned) -> R + Clone + Send + 'static,
+        F: FnOnce(Assignment) -> R + Clone + Send + 'static,
         R: Future<Output = Result<Option<u64>, Failure>> + Send + 'static,
     {
         let look_up = parking_lot::Mutex::new(look_up);
@@ -124,7 +124,7 @@ impl Store {
         read: &AssignedPartition,
         epoch: u32,
     ) -> impl Future<Output = Result<Option<u64>, Failure>> + use<> {
-        let looking = (self.0)(Assigned {
+        let looking = (self.0)(Assignment {
             topic: read.partition.topic.clone(),
             topic_id: read.topic_id,
             partition: read.partition.partition.0,

@@ -24,7 +24,7 @@ const PARTITIONS: u32 = 6;
 const KEYS: u64 = 10_000;
 const VALUE_BYTES: usize = 100;
 const CONTENDERS: [&str; 3] = ["handler", "parallel consumer", "recv_many"];
-/// Each load's wait in milliseconds, its concurrency, and the share of the backlog that it measures.
+/// Each load's wait in milliseconds, its concurrency, and the backlog's share that it measures.
 const LOADS: [(u64, usize, u64); 3] = [(10, 256, 10), (0, 256, 2), (0, 1, 2)];
 
 #[derive(Args)]

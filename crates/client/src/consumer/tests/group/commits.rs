@@ -206,7 +206,7 @@ async fn seek_backwards_keeps_marks_and_waits_for_tasks() {
 #[tokio::test]
 async fn failed_lookup_of_a_stored_offset_is_retried_and_its_start_is_committed() {
     let calls = Arc::new(std::sync::atomic::AtomicU32::new(0));
-    let stored = async move |at: Assigned| {
+    let stored = async move |at: Assignment| {
         assert_eq!((at.topic_id, at.partition), (topic_id("t"), 0));
         match calls.fetch_add(1, std::sync::atomic::Ordering::Relaxed) {
             0 => Err("the database is down".into()),
