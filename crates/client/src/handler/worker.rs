@@ -182,7 +182,7 @@ impl Worker {
 }
 
 /// The end of a message about a blocked record.
-pub(super) const BLOCKED: &str = "the records that must follow it wait until the handler is mended and \
+pub(super) const BLOCKED: &str = "the records that must follow it wait until the handler is fixed and \
                                   restarted; to go on without it, set `dead_letters` or `give_up`";
 
 fn checked(outputs: Vec<Record>) -> Result<Vec<Record>, Failure> {
