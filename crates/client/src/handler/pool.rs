@@ -2,7 +2,8 @@
 //!
 //! The runner's own future takes records in, and a fixed number of workers take turns out. A worker
 //! that ends a turn starts the next one under the same lock, so a record costs no task and no
-//! wake-up. The pool's lock comes before the consumer's.
+//! wake-up. While handlers are quick, one worker also takes the records in, a few at a time, so
+//! that they stay in its core's cache. The pool's lock comes before the consumer's.
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, RandomState};
@@ -25,6 +26,8 @@ use crate::record::{ConsumedRecord, Record};
 
 /// Maximum number of records that come in while the lock is held.
 const MAX_INTAKE: usize = 1024;
+/// Number of records that come in at once while handlers are quick.
+const QUICK_INTAKE: usize = 32;
 /// A record pins its whole batch. So it is copied once it has waited while this much has come in.
 const PINNED_BYTES: usize = 16 * 1024 * 1024;
 /// A handler that ends within this time is not worth waking another worker.
@@ -112,8 +115,15 @@ pub(super) struct State {
     taken_bytes: usize,
     idle_workers: usize,
     is_waking: bool,
-    /// True if the last turn was [`QUICK`].
-    is_quick: bool,
+    /// The number of the latest turns that were not [`QUICK`].
+    slow_turns: u8,
+}
+
+impl State {
+    /// One slow turn proves nothing, since it may have included an intake.
+    const fn is_quick(&self) -> bool {
+        self.slow_turns < 2
+    }
 }
 
 #[derive(Debug)]
@@ -152,7 +162,7 @@ impl Pool {
             taken_bytes: 0,
             idle_workers: 0,
             is_waking: false,
-            is_quick: false,
+            slow_turns: u8::MAX,
         };
         Self {
             state: Mutex::new(state),
@@ -175,10 +185,28 @@ impl Pool {
         if state.is_stopping {
             return Ok(None);
         }
+        let retry = state.scheduler.retry_due(time).map(|due| self.began + due);
+        if state.is_quick() && (state.is_waking || state.scheduler.running() > 0) {
+            return Ok(retry);
+        }
+        let again = self.fill(state, status, now);
+        if status.has_lease {
+            self.wake(state);
+        }
+        Ok(again?.into_iter().chain(retry).min())
+    }
+
+    fn fill(&self, state: &mut State, status: Status, now: Instant) -> Result<Option<Instant>> {
         state.scheduler.set_partition_count(status.partition_count);
-        let again = self.feed.take(MAX_INTAKE, now, |slot, record| {
-            self.admit(state, slot, record, time)
-        });
+        let limit = if state.is_quick() {
+            QUICK_INTAKE
+        } else {
+            MAX_INTAKE
+        };
+        let (limit, time) = (limit.max(self.policy.settings.max_batch), now - self.began);
+        let again = self
+            .feed
+            .take(limit, now, |slot, record| self.admit(state, slot, record, time));
         if state.taken_bytes >= PINNED_BYTES {
             state.taken_bytes = 0;
             for entry in state.scheduler.idle_values().filter(|entry| entry.sweeps < 2) {
@@ -188,11 +216,7 @@ impl Pool {
                 }
             }
         }
-        let retry = state.scheduler.retry_due(time).map(|due| self.began + due);
-        if status.has_lease && !(state.is_quick && state.scheduler.running() > 0) {
-            self.wake(state);
-        }
-        Ok(again?.into_iter().chain(retry).min())
+        again
     }
 
     /// Returns false if the record's partition is full now.
@@ -253,8 +277,15 @@ impl Pool {
         });
     }
 
+    /// Notes that a handler is not quick after all, so that others start beside it.
+    pub(super) fn spread(&self, state: &mut State) {
+        state.slow_turns = u8::MAX;
+        self.wake(state);
+        self.news.notify_one();
+    }
+
     /// Wakes one more worker, who wakes the next, if there is a turn for it.
-    pub(super) fn wake(&self, state: &mut State) {
+    fn wake(&self, state: &mut State) {
         if state.idle_workers > 0 && !state.is_waking && state.scheduler.may_start() {
             (state.is_waking, state.idle_workers) = (true, state.idle_workers - 1);
             self.work.notify_one();
@@ -276,22 +307,37 @@ impl Pool {
         self.follow(state, status);
         match ended.take() {
             Some((work, outcome)) => {
-                state.is_quick = time < work.started + QUICK;
+                if time < work.started + QUICK {
+                    state.slow_turns = 0;
+                } else if state.slow_turns == 1 {
+                    self.spread(state);
+                } else {
+                    state.slow_turns = state.slow_turns.saturating_add(1);
+                }
                 self.end(state, work.turn, outcome, time);
             }
             None => state.is_waking = false,
         }
-        let Some(turn) = state.scheduler.start(status.has_lease, time) else {
+        let mut turn = state.scheduler.start(status.has_lease, time);
+        if turn.is_none() && state.is_quick() && status.has_lease && !state.is_stopping {
+            let again = self.fill(state, status, now);
+            turn = state.scheduler.start(status.has_lease, time);
+            if again.is_err() || (turn.is_none() && again != Ok(None)) {
+                // A partition repeats its error for the runner.
+                self.news.notify_one();
+            }
+        }
+        let Some(turn) = turn else {
             state.idle_workers += 1;
             return None;
         };
-        if !state.is_quick {
+        if !state.is_quick() {
             self.wake(state);
         }
         Some(Work {
             turn,
             started: time,
-            owes_wake: state.is_quick,
+            owes_wake: state.is_quick(),
         })
     }
 
@@ -342,7 +388,10 @@ impl Pool {
         if !blocked.is_empty() {
             self.feed.pause(blocked);
         }
-        self.wake(state);
+        // A handler may block its thread without ever waiting.
+        if state.scheduler.running() > 0 || state.scheduler.may_start() {
+            self.spread(state);
+        }
     }
 
     /// Removes the records whose outputs can be committed now. Each keeps its partition from moving.

@@ -66,7 +66,7 @@ impl Worker {
         let history = &mut turn.first.value.history;
         history.take_if(|history| history.dead_after.is_none());
         if history.is_some() {
-            self.pool.wake(&mut self.pool.state.lock());
+            self.pool.spread(&mut self.pool.state.lock());
             return (Box::pin(self.bury(&mut turn.first)).await, true);
         }
         let delivery = |job: &Job<Entry>| Delivery::new(Arc::clone(&job.value.record), job.failures + 1);
@@ -78,7 +78,7 @@ impl Worker {
         let result = poll_fn(|context| {
             let polled = attempt.as_mut().poll(context);
             if polled.is_pending() && !std::mem::replace(&mut has_waited, true) && *owes_wake {
-                self.pool.wake(&mut self.pool.state.lock());
+                self.pool.spread(&mut self.pool.state.lock());
             }
             polled
         });
