@@ -145,6 +145,7 @@ impl<T> Scheduler<T> {
 
     /// Takes a partition's next record. Returns false if the partition is full now. After
     /// [`Self::revoke`], the partition must first be [lost](Self::lose).
+    #[inline]
     pub fn admit(&mut self, id: TopicIdPartition, mut job: Job<T>) -> bool {
         job.lane = match self.settings.order {
             Order::Partition => Some(0),
@@ -187,6 +188,7 @@ impl<T> Scheduler<T> {
     }
 
     /// Returns the next turn. `has_lease` is false while another member may own the partitions.
+    #[inline]
     pub fn start(&mut self, has_lease: bool, now: Duration) -> Option<Turn<T>> {
         if self.running >= self.settings.concurrency
             || !(has_lease || mutant::is_on(Mutant::StartWithoutLease))
@@ -214,6 +216,7 @@ impl<T> Scheduler<T> {
     }
 
     /// Ends a turn.
+    #[inline]
     pub fn end(&mut self, mut turn: Turn<T>, outcome: Outcome, now: Duration) {
         let id = turn.partition;
         self.running -= 1;

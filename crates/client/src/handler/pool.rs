@@ -31,7 +31,9 @@ const QUICK_INTAKE: usize = 32;
 /// A record pins its whole batch. So it is copied once it has waited while this much has come in.
 const PINNED_BYTES: usize = 16 * 1024 * 1024;
 /// A handler that ends within this time is not worth waking another worker.
-const QUICK: Duration = Duration::from_micros(5);
+const QUICK: Duration = Duration::from_micros(8);
+/// A turn that has run this long at a tick no longer keeps the other workers idle.
+const BLOCKING: Duration = Duration::from_millis(1);
 
 /// The fate of a group's record that has failed permanently, if there are no dead letters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -117,6 +119,8 @@ pub(super) struct State {
     is_waking: bool,
     /// The number of the latest turns that were not [`QUICK`].
     slow_turns: u8,
+    /// True while a turn runs that has left all others to its worker.
+    has_lone_turn: bool,
 }
 
 impl State {
@@ -141,12 +145,13 @@ pub(super) struct Pool {
     pub(super) results: Notify,
 }
 
-/// A turn in a worker's hands.
+/// The state of a worker.
 pub(super) struct Work {
-    pub(super) turn: Turn<Entry>,
+    pub(super) turn: Option<Turn<Entry>>,
+    pub(super) outcome: Outcome,
     pub(super) started: Duration,
-    /// True if no other worker was woken for the next turn.
-    pub(super) owes_wake: bool,
+    /// True if no other worker runs beside this turn, unless it has to wait.
+    pub(super) is_lone: bool,
 }
 
 impl Pool {
@@ -163,6 +168,7 @@ impl Pool {
             idle_workers: 0,
             is_waking: false,
             slow_turns: u8::MAX,
+            has_lone_turn: false,
         };
         Self {
             state: Mutex::new(state),
@@ -220,6 +226,7 @@ impl Pool {
     }
 
     /// Returns false if the record's partition is full now.
+    #[inline]
     fn admit(&self, state: &mut State, slot: SlotId, record: ConsumedRecord, time: Duration) -> bool {
         let id = TopicIdPartition {
             topic_id: record.topic_id,
@@ -279,7 +286,7 @@ impl Pool {
 
     /// Notes that a handler is not quick after all, so that others start beside it.
     pub(super) fn spread(&self, state: &mut State) {
-        state.slow_turns = u8::MAX;
+        (state.slow_turns, state.has_lone_turn) = (u8::MAX, false);
         self.wake(state);
         self.news.notify_one();
     }
@@ -292,55 +299,61 @@ impl Pool {
         }
     }
 
-    /// Ends a worker's turn, or notes that it was woken, and starts its next one. Without a turn,
+    /// Ends a worker's turn, or notes that it was woken, and gives it the next one. Without a turn,
     /// the worker must wait for [`Self::work`].
-    pub(super) fn next(&self, mut ended: Option<(Work, Outcome)>) -> Option<Work> {
+    pub(super) fn next(&self, work: &mut Work) {
         let now = Instant::now();
         let (state, time) = (&mut *self.state.lock(), now - self.began);
-        let finished = ended.iter().filter(|(work, outcome)| {
-            *outcome == Outcome::Finished && state.scheduler.is_current(&work.turn)
-        });
-        let finished = finished.flat_map(|(work, _)| work.turn.jobs());
-        let status = self
-            .feed
-            .status(finished.map(|job| (job.value.slot, job.offset)), now);
+        let is_finished = work.outcome == Outcome::Finished;
+        let finished = work
+            .turn
+            .iter()
+            .filter(|turn| is_finished && state.scheduler.is_current(turn));
+        let finished = finished
+            .flat_map(Turn::jobs)
+            .map(|job| (job.value.slot, job.offset));
+        let status = self.feed.status(finished, now);
         self.follow(state, status);
-        match ended.take() {
-            Some((work, outcome)) => {
-                if time < work.started + QUICK {
-                    state.slow_turns = 0;
-                } else if state.slow_turns == 1 {
-                    self.spread(state);
-                } else {
-                    state.slow_turns = state.slow_turns.saturating_add(1);
-                }
-                self.end(state, work.turn, outcome, time);
+        if let Some(turn) = work.turn.take() {
+            state.has_lone_turn &= !work.is_lone;
+            if time < work.started + QUICK {
+                state.slow_turns = 0;
+            } else if state.slow_turns == 1 {
+                self.spread(state);
+            } else {
+                state.slow_turns = state.slow_turns.saturating_add(1);
             }
-            None => state.is_waking = false,
+            self.end(state, turn, work.outcome, time);
+        } else {
+            state.is_waking = false;
         }
-        let mut turn = state.scheduler.start(status.has_lease, time);
-        if turn.is_none() && state.is_quick() && status.has_lease && !state.is_stopping {
-            let again = self.fill(state, status, now);
-            turn = state.scheduler.start(status.has_lease, time);
-            if again.is_err() || (turn.is_none() && again != Ok(None)) {
+        (work.started, work.is_lone) = (time, state.is_quick());
+        let had_turns = state.scheduler.may_start();
+        // Beside a quick handler, a second worker would only contend for the lock.
+        if !(work.is_lone && state.has_lone_turn) {
+            if work.is_lone && status.has_lease && !state.is_stopping && !had_turns {
+                let again = self.fill(state, status, now);
                 // A partition repeats its error for the runner.
+                if again.is_err() || (again != Ok(None) && !state.scheduler.may_start()) {
+                    self.news.notify_one();
+                }
+            }
+            work.turn = state.scheduler.start(status.has_lease, time);
+        }
+        if work.turn.is_none() {
+            state.idle_workers += 1;
+            // The line may have had only partitions without a record to start.
+            if work.is_lone && !state.has_lone_turn && had_turns && status.has_lease {
                 self.news.notify_one();
             }
-        }
-        let Some(turn) = turn else {
-            state.idle_workers += 1;
-            return None;
-        };
-        if !state.is_quick() {
+        } else if work.is_lone {
+            state.has_lone_turn = true;
+        } else {
             self.wake(state);
         }
-        Some(Work {
-            turn,
-            started: time,
-            owes_wake: state.is_quick(),
-        })
     }
 
+    #[inline]
     fn end(&self, state: &mut State, mut turn: Turn<Entry>, outcome: Outcome, time: Duration) {
         let (id, entry) = (turn.partition, &mut turn.first.value);
         match outcome {
@@ -389,9 +402,15 @@ impl Pool {
             self.feed.pause(blocked);
         }
         // A handler may block its thread without ever waiting.
-        if state.scheduler.running() > 0 || state.scheduler.may_start() {
+        let time = self.began.elapsed();
+        if state
+            .scheduler
+            .turns()
+            .any(|(.., started)| started + BLOCKING < time)
+        {
             self.spread(state);
         }
+        self.wake(state);
     }
 
     /// Removes the records whose outputs can be committed now. Each keeps its partition from moving.

@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidelog_member::scheduler::{Job, Outcome};
+use tidelog_member::scheduler::{Job, Outcome, Turn};
 use tokio::time::Instant;
 
 use super::call::{self, place};
@@ -38,31 +38,37 @@ impl Worker {
         C: FnOnce(Delivery, Vec<Delivery>) -> R + Clone + Send,
         R: Future<Output = Result<Vec<Record>, Failure>> + Send,
     {
-        let (mut ended, mut slice_began) = (None, None);
+        let mut slice_began = None;
+        let mut work = Work {
+            turn: None,
+            outcome: Outcome::Finished,
+            started: Duration::ZERO,
+            is_lone: false,
+        };
         loop {
-            let Some(mut work) = self.pool.next(ended.take()) else {
+            self.pool.next(&mut work);
+            let Some(turn) = &mut work.turn else {
                 slice_began = None;
                 self.pool.work.notified().await;
                 continue;
             };
-            let (outcome, has_waited) = self.work(&mut work, handler.clone()).await;
+            let has_waited;
+            (work.outcome, has_waited) = self.work(turn, work.is_lone, handler.clone()).await;
             let began = *slice_began.get_or_insert(work.started);
             let is_due = !has_waited && work.started >= began + TIME_SLICE;
             slice_began.take_if(|_| has_waited || is_due);
             if is_due {
                 tokio::task::yield_now().await;
             }
-            ended = Some((work, outcome));
         }
     }
 
     /// Runs a turn. Also returns true if it had to wait.
-    async fn work<C, R>(&self, work: &mut Work, handler: C) -> (Outcome, bool)
+    async fn work<C, R>(&self, turn: &mut Turn<Entry>, is_lone: bool, handler: C) -> (Outcome, bool)
     where
         C: FnOnce(Delivery, Vec<Delivery>) -> R + Send,
         R: Future<Output = Result<Vec<Record>, Failure>> + Send,
     {
-        let Work { turn, owes_wake, .. } = work;
         let history = &mut turn.first.value.history;
         history.take_if(|history| history.dead_after.is_none());
         if history.is_some() {
@@ -77,7 +83,7 @@ impl Worker {
         let mut has_waited = false;
         let result = poll_fn(|context| {
             let polled = attempt.as_mut().poll(context);
-            if polled.is_pending() && !std::mem::replace(&mut has_waited, true) && *owes_wake {
+            if polled.is_pending() && !std::mem::replace(&mut has_waited, true) && is_lone {
                 self.pool.spread(&mut self.pool.state.lock());
             }
             polled

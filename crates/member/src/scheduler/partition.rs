@@ -83,6 +83,7 @@ impl<T> Default for Partition<T> {
 }
 
 impl<T> Partition<T> {
+    #[inline]
     pub(super) fn admit(&mut self, job: Job<T>) {
         self.count += 1;
         self.bytes += job.bytes;
@@ -105,6 +106,7 @@ impl<T> Partition<T> {
         }
     }
 
+    #[inline]
     pub(super) fn start(
         &mut self,
         id: TopicIdPartition,
