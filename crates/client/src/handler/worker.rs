@@ -78,7 +78,13 @@ impl Worker {
         let delivery = |job: &Job<Entry>| Delivery::new(Arc::clone(&job.value.record), job.failures + 1);
         let (first, rest) = (delivery(&turn.first), turn.rest.iter().map(delivery).collect());
         let span = call::span(&self.client, &self.group, &first, first.attempt());
-        let handling = async move { handler(first, rest).await };
+        let handling = async move {
+            let mut outputs = handler(first, rest).await?;
+            for output in &mut outputs {
+                self.client.inner.add_trace(output);
+            }
+            Ok(outputs)
+        };
         let mut attempt = pin!(call::attempt(handling, span, self.pool.policy.limits.timeout));
         let mut has_waited = false;
         let result = poll_fn(|context| {
