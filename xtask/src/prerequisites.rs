@@ -48,7 +48,14 @@ const CHROMIUM: Need = Need {
     present: || runs("chromium-headless-shell") || runs("chromium"),
 };
 
+const PROTOC: Need = Need {
+    what: "protoc",
+    packages: &["protobuf-compiler"],
+    present: || runs("protoc"),
+};
+
 const TESTS: &[Need] = &[
+    PROTOC,
     CHROMIUM,
     Need {
         what: "curl",
@@ -129,7 +136,7 @@ fn check_system(system: &str) -> Result<()> {
 
 /// Ensures that the third-party tools that tests run are installed.
 pub(crate) fn for_tests() -> Result<()> {
-    require(&[PYTHON, OLDER_PYTHON, NODE, JDK, MAVEN])?;
+    require(&[PYTHON, OLDER_PYTHON, GO, NODE, JDK, MAVEN])?;
     ensure(TESTS)
 }
 
@@ -188,6 +195,11 @@ pub(crate) fn for_java() -> Result<()> {
 
 pub(crate) fn for_go() -> Result<()> {
     require(&[GO])
+}
+
+/// Ensures that gRPC's stubs can be generated.
+pub(crate) fn for_stubs() -> Result<()> {
+    ensure(&[PROTOC])
 }
 
 fn ensure(needs: &[Need]) -> Result<()> {

@@ -49,6 +49,22 @@ impl ClassPath {
         Self::copy_dependencies(pom, &[], jars)
     }
 
+    /// Lets Maven build a project in `folder`, and returns its class path. The pom must take the
+    /// property `build.folder`.
+    pub fn of_built_project(pom: &Path, folder: &Path) -> Result<Self> {
+        let output = Command::new("mvn")
+            .args(["--batch-mode", "--quiet", "--file"])
+            .arg(pom)
+            .arg(format!("-Dbuild.folder={}", folder.display()))
+            .args(["compile", "dependency:copy-dependencies"])
+            .output()
+            .context("running mvn")?;
+        let printed = String::from_utf8_lossy(&output.stdout);
+        ensure!(output.status.success(), "building {}: {printed}", pom.display());
+        let parts = [folder.join("classes"), folder.join("dependency/*")];
+        Ok(Self(std::env::join_paths(parts)?))
+    }
+
     /// Compiles the Java files of the folder `sources` into the folder `classes`, unless they are
     /// unchanged, and adds that to the class path.
     pub fn with_compiled(mut self, sources: &Path, classes: &Path) -> Result<Self> {

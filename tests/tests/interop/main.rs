@@ -8,6 +8,7 @@ mod docker;
 mod documented;
 mod full_disk;
 mod kafka_clients;
+mod members;
 mod mounts;
 mod observed;
 mod python;

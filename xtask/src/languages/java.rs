@@ -6,7 +6,7 @@ use anyhow::Result;
 
 use super::files::{Files, Report, by_folder, libraries_name};
 use crate::run::{build_folder, run};
-use crate::{prerequisites, tools};
+use crate::{prerequisites, sizes, tools};
 
 /// The libraries of all Java in `tests/`. The profile `kafka` has the clients too.
 const TESTS_POM: &str = "tests/clients/java/pom.xml";
@@ -43,7 +43,9 @@ pub(super) fn check(files: &Files) -> Result<()> {
             .arg("-sourcepath")
             .arg(std::env::join_paths(roots)?);
         if let Some(pom) = pom {
-            javac.arg("-classpath").arg(jars(files, &pom)?.join("*"));
+            let jars = jars(files, &pom)?;
+            let paths = std::env::join_paths([jars.join("*"), jars.join("classes")])?;
+            javac.arg("-classpath").arg(paths);
         }
         // `-Werror` would also count the warnings in exempt files.
         let report = Report::of("javac", javac.args(sources))?;
@@ -53,20 +55,26 @@ pub(super) fn check(files: &Files) -> Result<()> {
     Ok(())
 }
 
-/// Returns a folder with the libraries that `pom` lists.
+/// Returns a folder with the libraries that `pom` lists. If the pom generates stubs from the
+/// `.proto` files, their classes are in its folder `classes`.
 fn jars(files: &Files, pom: &Path) -> Result<PathBuf> {
-    tools::installed(
-        &libraries_name(pom),
-        &tools::read(&files.root.join(pom))?,
-        |folder| {
-            let mut maven = files.command("mvn");
-            maven
-                .args(["--batch-mode", "--quiet", "--file"])
-                .arg(pom)
-                .args((pom == Path::new(TESTS_POM)).then_some("--activate-profiles=kafka"))
-                .arg("dependency:copy-dependencies")
-                .arg(format!("-DoutputDirectory={}", folder.display()));
-            run(maven, &format!("fetching the libraries of {}", pom.display()))
-        },
-    )
+    let mut pins = tools::read(&files.root.join(pom))?;
+    let has_stubs = pins.contains("protobuf-maven-plugin");
+    if has_stubs {
+        for file in sizes::files("proto/tidelog/v1/*")? {
+            pins += &tools::read(&files.root.join(file))?;
+        }
+    }
+    tools::installed(&libraries_name(pom), &pins, |folder| {
+        let mut maven = files.command("mvn");
+        maven
+            .args(["--batch-mode", "--quiet", "--file"])
+            .arg(pom)
+            .args((pom == Path::new(TESTS_POM)).then_some("--activate-profiles=kafka"))
+            .arg(format!("-Dbuild.folder={}", folder.display()))
+            .args(has_stubs.then_some("compile"))
+            .arg("dependency:copy-dependencies")
+            .arg(format!("-DoutputDirectory={}", folder.display()));
+        run(maven, &format!("fetching the libraries of {}", pom.display()))
+    })
 }
