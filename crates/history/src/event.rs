@@ -19,6 +19,7 @@ use tidelog_types::{
 use crate::amqp_event::AmqpEvent;
 use crate::bucket_event::BucketEvent;
 pub use crate::entry::{Entry, ReadRecord};
+use crate::handler_event::HandlerEvent;
 use crate::label_scheme::LabelScheme;
 pub use crate::transaction_event::{Owner, TransactionEvent, TransactionId};
 pub use crate::value::Value;
@@ -263,6 +264,8 @@ pub enum EventKind {
         partition: TopicIdPartition,
         offset: Offset,
     },
+    /// An event of a member that runs handlers.
+    Handler(Box<HandlerEvent>),
     /// The cluster has healed and all of the group's members are idle. By now the group must have
     /// received all records.
     GroupSettled {

@@ -34,6 +34,9 @@ mod g13_fenced_commits;
 mod g14_one_owner;
 mod g15_all_delivered;
 mod g45_one_reader;
+mod g46_commits_finished;
+mod g47_keys_in_turn;
+mod g48_starts_with_lease;
 mod l31_lives_when_healed;
 mod l44_marks_end;
 mod m26_one_sequence;
@@ -157,6 +160,9 @@ checks! {
     P43: p43_marks_keep_minimum::MarksKeepMinimum,
     L44: l44_marks_end::MarksEnd,
     G45: g45_one_reader::OneReader,
+    G46: g46_commits_finished::CommitsFinished,
+    G47: g47_keys_in_turn::KeysInTurn,
+    G48: g48_starts_with_lease::StartsWithLease,
     Q1: q01_none_dropped::NoneDropped,
     Q2: q02_accepted_is_done::AcceptedIsDone,
     Q3: q03_one_holder::OneHolder,

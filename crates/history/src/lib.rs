@@ -42,7 +42,7 @@
 //!
 //! # Modules
 //!
-//! - [`event`], [`amqp_event`], [`bucket_event`]: the event types
+//! - [`event`], [`amqp_event`], [`bucket_event`], [`handler_event`]: the event types
 //! - [`invariant`]: the invariants, by number
 //! - [`checker`]: applies events to the state and runs every check
 //! - `world`: the state built from the events: sends, replica logs, committed records,
@@ -65,6 +65,7 @@ pub mod checker;
 pub mod digest;
 mod entry;
 pub mod event;
+pub mod handler_event;
 mod hash;
 pub mod invariant;
 mod invariants;

@@ -259,6 +259,7 @@ impl EventKind {
             }
             Self::Accounted(account) => write!(f, "{account:?}"),
             Self::Amqp(event) => write!(f, "AMQP: {event:?}"),
+            Self::Handler(event) => write!(f, "handlers: {event:?}"),
             Self::Bucket(event) => write!(f, "bucket: {event}"),
             Self::Transaction(event) => write!(f, "transactions: {event:?}"),
             Self::Queue { queue, event } => write!(f, "queue {queue:?}: {event}"),

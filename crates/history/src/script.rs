@@ -2,6 +2,7 @@
 
 pub(crate) mod amqp;
 pub(crate) mod bucket;
+pub(crate) mod handler;
 pub(crate) mod queue;
 pub(crate) mod transaction;
 

@@ -18,6 +18,7 @@ use crate::bucket_event::{BucketEvent, ObjectId};
 use crate::event::{
     EventKind, Name, Place, QueueEvent, QueueMessage, SendId, Sender, TransactionEvent, Value,
 };
+use crate::handler_event::HandlerEvent;
 use crate::hash::Map;
 use crate::paged::PagedMap;
 
@@ -430,6 +431,14 @@ fn in_a_row(base_offset: Offset, values: &[Value]) -> impl Iterator<Item = (Offs
 }
 
 impl<'a> Moment<'a> {
+    /// Returns the event, if it is one of a member's handlers.
+    pub(crate) fn handler(&self) -> Option<&'a HandlerEvent> {
+        match self.kind {
+            EventKind::Handler(event) => Some(event),
+            _ => None,
+        }
+    }
+
     /// Returns the event, if it is one of the bucket.
     pub(crate) fn bucket(&self) -> Option<&'a BucketEvent> {
         match self.kind {

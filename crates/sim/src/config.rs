@@ -63,13 +63,27 @@ pub const fn groups_seed(number: u64) -> u64 {
     }
 }
 
-/// Returns these seeds, with an AMQP run after every fourth, a bucket's after every second, and a
-/// run of groups after each.
+/// The seeds from this one on are short runs whose members have handlers.
+pub(crate) const FIRST_HANDLERS_SEED: u64 = 4_000_000_000;
+
+/// Returns the seed of the handlers' run with this number. Such a seed is its own number too.
+pub const fn handlers_seed(number: u64) -> u64 {
+    if number < FIRST_HANDLERS_SEED {
+        FIRST_HANDLERS_SEED + number
+    } else {
+        number
+    }
+}
+
+/// Returns these seeds, with a run of AMQP and one of handlers for every four, a bucket's after
+/// every second, and a run of groups after each.
 pub fn with_twins(seeds: impl Iterator<Item = u64>) -> impl Iterator<Item = u64> {
     seeds.flat_map(|seed| {
         let has_twin = seed < FIRST_AMQP_SEED && seed.is_multiple_of(4);
         let has_bucket = seed < FIRST_AMQP_SEED && seed % 2 == 1;
+        let has_handlers = seed < FIRST_AMQP_SEED && seed % 4 == 2;
         std::iter::once(seed)
+            .chain(has_handlers.then(|| handlers_seed(seed / 4)))
             .chain(has_twin.then(|| amqp_seed(seed)))
             .chain(has_bucket.then(|| bucket_seed(seed / 2)))
             .chain((seed < FIRST_AMQP_SEED).then(|| groups_seed(seed)))
@@ -185,6 +199,8 @@ pub(crate) struct Config {
     pub(crate) transactions: Option<TransactionsConfig>,
     pub(crate) amqp: Option<AmqpConfig>,
     pub(crate) bucket: Option<BucketConfig>,
+    /// True if the members run their records through handlers.
+    pub(crate) has_handlers: bool,
     /// True if the operator moves partitions.
     pub(crate) has_moves: bool,
     /// Time after which a fenced broker's replicas move to others.
@@ -271,6 +287,7 @@ impl Config {
             transactions: None,
             amqp: None,
             bucket: None,
+            has_handlers: false,
             has_moves: false,
             replace_after: None,
             copying: copying::Limits::DEFAULT,
@@ -295,6 +312,17 @@ impl Config {
         config.faulty = config.faults * random.millis(1000, 2000);
         config.queues = Some(QueuesConfig::for_amqp(config.topics[0].id, config.brokers));
         config.amqp = Some(AmqpConfig::draw(random));
+        config
+    }
+
+    /// Draws a short run whose members have handlers.
+    pub(crate) fn draw_for_handlers(random: &mut Random) -> Self {
+        let mut config = Self::draw(random);
+        config.brokers = 3;
+        config.readers = 0;
+        config.faults = random.between(6, 10) as u32;
+        config.faulty = config.faults * random.millis(1500, 3000);
+        config.has_handlers = true;
         config
     }
 
@@ -343,6 +371,7 @@ impl Config {
             transactions: None,
             amqp: None,
             bucket: None,
+            has_handlers: false,
             has_moves: false,
             replace_after: None,
             copying: copying::Limits::DEFAULT,

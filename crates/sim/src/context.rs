@@ -7,6 +7,7 @@ use tidelog_history::EventKind;
 use tidelog_history::amqp_event::AmqpEvent;
 use tidelog_history::bucket_event::BucketEvent;
 use tidelog_history::event::{Incarnation, QueueEvent, SendId, TransactionEvent, Value};
+use tidelog_history::handler_event::HandlerEvent;
 use tidelog_types::{BrokerId, LeaderEpoch, QueueId, TopicIdPartition};
 
 use crate::ailment::Ailment;
@@ -201,6 +202,10 @@ impl Context {
         for event in observer.events {
             self.record_of_bucket(event);
         }
+    }
+
+    pub(crate) fn record_of_handlers(&mut self, event: HandlerEvent) {
+        self.record(EventKind::Handler(Box::new(event)));
     }
 
     pub(crate) fn record_of_amqp(&mut self, event: AmqpEvent) {

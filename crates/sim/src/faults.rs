@@ -229,7 +229,12 @@ impl Nemesis {
         let mut kinds = Vec::new();
         for (kind, weight) in KINDS {
             if is_possible(kind) && (matches!(kind, Kind::Move | Kind::Sicken) || !random.per_mille(250)) {
-                kinds.push((kind, weight * random.between(1, 4)));
+                let hits_handlers =
+                    config.has_handlers && matches!(kind, Kind::CutMember | Kind::StallMember);
+                kinds.push((
+                    kind,
+                    weight * random.between(1, 4) * if hits_handlers { 4 } else { 1 },
+                ));
             }
         }
         if config.has_watch && is_possible(Kind::Upgrade) {

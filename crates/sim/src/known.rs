@@ -17,7 +17,7 @@ use crate::recorder::FailureKind::Invariant as By;
     clippy::unreadable_literal,
     reason = "seeds are written as the simulation prints and takes them"
 )]
-pub const KNOWN: [(Mutant, u64, FailureKind); 140] = [
+pub const KNOWN: [(Mutant, u64, FailureKind); 143] = [
     (Mutant::AcknowledgeBeforeSync, 0, By(Invariant::P18)),
     (Mutant::CountUnsyncedLeader, 0, By(Invariant::P18)),
     (Mutant::ResumeOldEpoch, 0, By(Invariant::P20)),
@@ -158,6 +158,9 @@ pub const KNOWN: [(Mutant, u64, FailureKind); 140] = [
     (Mutant::ForgetAssigner, 3000000013, By(Invariant::G15)),
     (Mutant::LeaveBeginningUnseen, 3000000005, By(Invariant::G15)),
     (Mutant::KeepStalePosition, 3000000566, By(Invariant::G15)),
+    (Mutant::CommitPastGap, 4000000000, By(Invariant::G46)),
+    (Mutant::StartBusyKey, 4000000000, By(Invariant::G47)),
+    (Mutant::StartWithoutLease, 4000000000, By(Invariant::G48)),
 ];
 
 /// Mutants that random simulation runs do not catch. Each is listed with the kind of test that
@@ -268,6 +271,9 @@ pub const ELSEWHERE: [(Mutant, &str, &str); 51] = [
 pub fn own(mutant: Mutant) -> Option<Invariant> {
     match mutant {
         _ if OF_GROUPS.contains(&mutant) => Some(Invariant::G15),
+        Mutant::CommitPastGap => Some(Invariant::G46),
+        Mutant::StartBusyKey => Some(Invariant::G47),
+        Mutant::StartWithoutLease => Some(Invariant::G48),
         Mutant::AnswerDuplicateEarly => Some(Invariant::P24),
         Mutant::ResumeOldEpoch => Some(Invariant::P20),
         Mutant::ServeBeforeReplayed => Some(Invariant::G12),
@@ -397,6 +403,13 @@ pub const OF_GROUPS: [Mutant; 24] = [
     Mutant::ForgetAssigner,
     Mutant::LeaveBeginningUnseen,
     Mutant::KeepStalePosition,
+];
+
+/// The mutants that only a run with handlers can catch.
+pub const OF_HANDLERS: [Mutant; 3] = [
+    Mutant::CommitPastGap,
+    Mutant::StartBusyKey,
+    Mutant::StartWithoutLease,
 ];
 
 /// True if the run of this seed has what it takes to catch the mutant.

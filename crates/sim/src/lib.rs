@@ -1,6 +1,6 @@
 //! Deterministic simulation of whole clusters: the production code of `replica`, `cluster`,
-//! `coordinator`, `group`, `share`, `transaction` and `producer` on simulated disks, network and
-//! time.
+//! `coordinator`, `group`, `share`, `transaction`, `producer` and `member` on simulated disks,
+//! network and time.
 //!
 //! [`run()`] derives a cluster, its clients and its faults from a seed, and runs them for a few
 //! minutes of virtual time on one thread. [`tidelog_history`] checks the history as it is written.
@@ -24,9 +24,9 @@
 //! # What is modelled, and what is missing
 //!
 //! All decision logic is production code: the crates `replica`, `cluster`, `coordinator`, `group`,
-//! `share`, `transaction` and `producer`, and the checker in `history`. The code that performs I/O
-//! for them is not. The modules `broker`, `clients`, `raft` and `disk` replace it. Bugs in the real
-//! I/O code are left to its own tests, the torture tests and the crash tests.
+//! `share`, `transaction`, `producer` and `member`, and the checker in `history`. The code that
+//! performs I/O for them is not. The modules `broker`, `clients`, `raft` and `disk` replace it.
+//! Bugs in the real I/O code are left to its own tests, the torture tests and the crash tests.
 //!
 //! - **Decisions that no seed runs**: the repair of a damaged batch or of a lost segment, the
 //!   recovery of a cluster from directories, a restored cluster's own life, a refill or a topic's
@@ -54,6 +54,9 @@
 //! - **Groups** also have runs of their own ([`groups_seed`]), with one leader and one coordinator
 //!   that has the latest metadata. These have no network, replication, transactions, compaction,
 //!   patterns, quotas or restored topics, and do not check a group's age or rate.
+//! - **Handlers** have short runs of their own ([`handlers_seed`]). They return no outputs, so no
+//!   seed runs the scheduler's kept results or the covers of transactions. There are no seeks, dead
+//!   letters or outside offsets, and a member that leaves does not wait for its handlers.
 //! - **Queues**: every fourth seed has some ([`has_queues`]), and scenarios have none. A dispatcher
 //!   runs on its worker's machine. Records have no headers. No queue is purged, deleted or given a
 //!   new start, and no dead record is discarded by an operator.
@@ -108,8 +111,8 @@ mod world;
 
 pub use ailment::Ailment;
 pub use config::{
-    amqp_seed, bucket_seed, groups_seed, has_ids, has_moves, has_queues, has_sickness, has_transactions,
-    with_twins,
+    amqp_seed, bucket_seed, groups_seed, handlers_seed, has_ids, has_moves, has_queues, has_sickness,
+    has_transactions, with_twins,
 };
 pub use recorder::{FailureKind, Options, RunStats};
 pub use run::{Verdict, Violation, run};

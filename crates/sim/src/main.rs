@@ -9,7 +9,8 @@ use std::time::{Duration, Instant};
 use clap::Parser;
 use tidelog_sim::report::{Report, describe, run_seeds};
 use tidelog_sim::{
-    Options, amqp_seed, bucket_seed, groups_seed, has_queues, has_sickness, has_transactions, run, with_twins,
+    Options, amqp_seed, bucket_seed, groups_seed, handlers_seed, has_queues, has_sickness, has_transactions,
+    run, with_twins,
 };
 
 /// Interval between progress reports.
@@ -49,6 +50,9 @@ struct Arguments {
     /// Run only the groups' runs with these numbers. Otherwise one follows every seed
     #[arg(long, conflicts_with_all = ["seed", "amqp", "bucket", "queues", "transactions", "sickness"])]
     groups: bool,
+    /// Run only the handlers' runs with these numbers. Otherwise one follows every fourth seed
+    #[arg(long, conflicts_with_all = ["seed", "amqp", "bucket", "groups", "queues", "transactions", "sickness"])]
+    handlers: bool,
     /// Print every event of the run.
     #[arg(long, requires = "seed")]
     trace: bool,
@@ -129,6 +133,8 @@ fn choose(arguments: &Arguments, seeds: Range<u64>) -> Box<dyn Iterator<Item = u
     let seeds = seeds.filter(|seed| !arguments.sickness || has_sickness(*seed));
     if arguments.amqp {
         Box::new(seeds.map(amqp_seed))
+    } else if arguments.handlers {
+        Box::new(seeds.map(handlers_seed))
     } else if arguments.groups {
         Box::new(seeds.map(groups_seed))
     } else if arguments.queues || arguments.transactions || arguments.bucket {
@@ -225,11 +231,11 @@ mod mutants {
     use std::ops::Range;
 
     use tidelog_sim::known::{
-        KNOWN, OF_BUCKET, OF_GROUPS, OF_TRANSACTIONS, can_catch, line, needs_amqp, needs_queues, own,
-        simulated, table,
+        KNOWN, OF_BUCKET, OF_GROUPS, OF_HANDLERS, OF_TRANSACTIONS, can_catch, line, needs_amqp, needs_queues,
+        own, simulated, table,
     };
     use tidelog_sim::report::run_seeds;
-    use tidelog_sim::{FailureKind, Options, amqp_seed, bucket_seed, groups_seed, run};
+    use tidelog_sim::{FailureKind, Options, amqp_seed, bucket_seed, groups_seed, handlers_seed, run};
     use tidelog_types::mutant::{Mutant, switch_here};
 
     use super::Arguments;
@@ -288,6 +294,7 @@ mod mutants {
                 && (!arguments.amqp || needs_amqp(*mutant))
                 && (!arguments.bucket || OF_BUCKET.contains(mutant))
                 && (!arguments.groups || OF_GROUPS.contains(mutant))
+                && (!arguments.handlers || OF_HANDLERS.contains(mutant))
         };
         for mutant in simulated().filter(is_chosen) {
             let seeds = arguments.seeds.clone().unwrap_or(SEEDS);
@@ -316,6 +323,8 @@ mod mutants {
             seeds = bucket_seed(seeds.start)..bucket_seed(seeds.end);
         } else if OF_GROUPS.contains(&mutant) {
             seeds = groups_seed(seeds.start)..groups_seed(seeds.end);
+        } else if OF_HANDLERS.contains(&mutant) {
+            seeds = handlers_seed(seeds.start)..handlers_seed(seeds.end);
         }
         while !seeds.is_empty() {
             let chosen = seeds.clone().filter(|seed| can_catch(*seed, mutant));

@@ -298,7 +298,8 @@ pub(crate) enum ClientResponse {
         leader_epoch: LeaderEpoch,
     },
     Committed(Vec<CommitFailure>),
-    Offset(Option<Offset>),
+    /// A committed offset with its metadata.
+    Offset(Option<Offset>, String),
     Done,
     Refused(Refusal),
     Queue(Box<QueueAnswer>),

@@ -82,6 +82,14 @@ pub struct RunStats {
     pub commits: u64,
     /// Commits from zombie members that were refused.
     pub zombie_commits: u64,
+    /// Calls of handlers that succeeded.
+    pub finished_turns: u64,
+    /// Calls of handlers that failed.
+    pub failed_turns: u64,
+    /// Calls of handlers that outlasted their member's hold on the partition.
+    pub lost_turns: u64,
+    /// Records that were skipped, because a commit's ranges had them.
+    pub inherited_records: u64,
     /// Number of times that a group coordinator reloaded its state without a leader change.
     pub interrupted_coordinators: u64,
     /// Number of coordinator commands whose records were only partly appended.
@@ -305,6 +313,10 @@ impl RunStats {
             ("members removed", &mut self.members_removed),
             ("commits", &mut self.commits),
             ("commits refused", &mut self.zombie_commits),
+            ("handlers that succeeded", &mut self.finished_turns),
+            ("handlers that failed", &mut self.failed_turns),
+            ("handlers that lost their partition", &mut self.lost_turns),
+            ("records skipped by ranges", &mut self.inherited_records),
             ("coordinators interrupted", &mut self.interrupted_coordinators),
             ("decisions of coordinators cut", &mut self.cut_decisions),
             ("slow members cut off", &mut self.slow_members),

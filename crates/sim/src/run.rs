@@ -10,7 +10,7 @@ use tidelog_types::{BrokerId, Offset, TopicIdPartition};
 
 use crate::backlog::{Backlog, earn_more_time};
 use crate::broker::Process;
-use crate::config::{FIRST_GROUPS_SEED, TopicSpec};
+use crate::config::{FIRST_GROUPS_SEED, FIRST_HANDLERS_SEED, TopicSpec};
 use crate::faults::UNMARKED_WITHIN;
 use crate::recorder::{Failure, FailureKind, Options, Recorder, RunStats};
 use crate::store::id_of;
@@ -64,7 +64,7 @@ pub(crate) type MissedDeadline = (Invariant, String);
 
 /// Runs a seed.
 pub fn run(seed: u64, options: Options) -> Verdict {
-    if seed >= FIRST_GROUPS_SEED {
+    if (FIRST_GROUPS_SEED..FIRST_HANDLERS_SEED).contains(&seed) {
         return run_groups(seed, options);
     }
     run_with(seed, options, World::live)

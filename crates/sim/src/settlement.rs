@@ -52,7 +52,7 @@ impl World {
         for owner in (0..config.owners).map(Owner) {
             let position = processes.iter_mut().find_map(|process| {
                 match process.committed(&group(owner), None, config.input(), context) {
-                    Ok(ClientResponse::Offset(offset)) => Some(offset.unwrap_or_default().0),
+                    Ok(ClientResponse::Offset(offset, _)) => Some(offset.unwrap_or_default().0),
                     _ => None,
                 }
             });

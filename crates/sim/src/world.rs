@@ -12,8 +12,8 @@ use crate::amqp::FrontEnd;
 use crate::broker::{Disks, ExitReason, Process, Tasks, Timer};
 use crate::clients::Clients;
 use crate::config::{
-    Config, FIRST_AMQP_SEED, FIRST_BUCKET_SEED, VOTERS, has_ids, has_moves, has_queues, has_replacement,
-    has_sickness, has_transactions,
+    Config, FIRST_AMQP_SEED, FIRST_BUCKET_SEED, FIRST_HANDLERS_SEED, VOTERS, has_ids, has_moves, has_queues,
+    has_replacement, has_sickness, has_transactions,
 };
 use crate::context::{Context, SimEvent};
 use crate::disk::Disk;
@@ -82,6 +82,9 @@ impl World {
     /// done anything yet.
     pub(crate) fn new(seed: u64, options: Options) -> Self {
         let mut random = Random::new(seed);
+        if seed >= FIRST_HANDLERS_SEED {
+            return Self::of(Config::draw_for_handlers(&mut random), random, options);
+        }
         let mut config = if (FIRST_AMQP_SEED..FIRST_BUCKET_SEED).contains(&seed) {
             Config::draw_for_amqp(&mut random)
         } else {

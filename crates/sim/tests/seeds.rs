@@ -2,7 +2,7 @@
 //! simulation exists to test.
 
 use tidelog_sim::report::{describe, run_seeds};
-use tidelog_sim::{Options, RunStats, amqp_seed, bucket_seed, groups_seed, run, with_twins};
+use tidelog_sim::{Options, RunStats, amqp_seed, bucket_seed, groups_seed, handlers_seed, run, with_twins};
 
 /// Number of seeds in a test run. `cargo xtask sim` can run any number.
 const SEEDS: u64 = 200;
@@ -13,7 +13,7 @@ fn invariants_hold_and_coverage_is_reached() {
     if let Some(failed) = &report.failed {
         panic!("{}", describe(failed, None));
     }
-    assert_eq!(report.runs, 2 * SEEDS + SEEDS / 4 + SEEDS / 2);
+    assert_eq!(report.runs, 2 * SEEDS + 2 * (SEEDS / 4) + SEEDS / 2);
     let least = RunStats {
         events: 2_000_000,
         faults: 20 * SEEDS,
@@ -48,6 +48,10 @@ fn invariants_hold_and_coverage_is_reached() {
         members_removed: 500,
         commits: 4000,
         zombie_commits: 30,
+        finished_turns: 10_000,
+        failed_turns: 500,
+        lost_turns: 5,
+        inherited_records: 200,
         under_min_isr: 1000,
         interrupted_coordinators: 200,
         cut_decisions: 50,
@@ -163,6 +167,7 @@ fn same_seed_gives_identical_history() {
         .chain([0, 1].map(amqp_seed))
         .chain([3, 13].map(bucket_seed))
         .chain([2, 3].map(groups_seed))
+        .chain([0, 1].map(handlers_seed))
     {
         let (first, second) = (run(seed, options), run(seed, options));
         assert_eq!(first.digest, second.digest, "seed {seed}");
@@ -171,7 +176,7 @@ fn same_seed_gives_identical_history() {
     }
     digests.sort_unstable();
     digests.dedup();
-    assert_eq!(digests.len(), 12, "different seeds give different histories");
+    assert_eq!(digests.len(), 14, "different seeds give different histories");
 }
 
 /// This seed leaves its slow workers more records than they finish in one period of Q11.

@@ -39,7 +39,8 @@ async fn go_member_hands_over_and_outlives_freezes() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn java_member_hands_over_and_outlives_freezes() -> Result<()> {
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("grpc-java");
-    let class_path = ClassPath::of_built_project(&checkout::path("tests/clients/grpc-java/pom.xml"), &folder)?;
+    let class_path =
+        ClassPath::of_built_project(&checkout::path("tests/clients/grpc-java/pom.xml"), &folder)?;
     exercise(|| {
         let mut command = class_path.java(QUICK);
         command.arg("member.Main");
@@ -139,7 +140,9 @@ impl Group {
             .stdin(Stdio::from(input))
             .stdout(File::create(&output)?);
         Ok(Member {
-            child: tokio::process::Command::from(command).kill_on_drop(true).spawn()?,
+            child: tokio::process::Command::from(command)
+                .kill_on_drop(true)
+                .spawn()?,
             lines: Some(lines),
             output,
         })

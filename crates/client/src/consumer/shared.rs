@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use parking_lot::Mutex;
+pub(super) use tidelog_member::membership::Identity;
 use tidelog_types::{Isolation, Offset, TopicPartition};
 use tokio::sync::{Notify, futures::Notified, watch};
 use tokio::time::Instant;
@@ -46,16 +47,6 @@ pub(super) struct Shared {
     identity: watch::Sender<Identity>,
     /// Serializes commits, so that an earlier commit cannot overwrite a later one.
     pub(super) commits: Arc<tokio::sync::Mutex<()>>,
-}
-
-/// A member's identity at its coordinator.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Identity {
-    pub(super) member_id: String,
-    /// The member epoch; 0 while not a member.
-    pub(super) epoch: u32,
-    /// Incremented when the member is removed from the group and has to join again.
-    pub(super) incarnation: u64,
 }
 
 #[derive(Debug)]

@@ -30,6 +30,9 @@ mod g13_fenced_commits;
 mod g14_one_owner;
 mod g15_all_delivered;
 mod g45_one_reader;
+mod g46_commits_finished;
+mod g47_keys_in_turn;
+mod g48_starts_with_lease;
 mod l31_lives_when_healed;
 mod l44_marks_end;
 mod m26_one_sequence;
@@ -169,6 +172,9 @@ each! {
     p43_marks_keep_minimum: P43,
     l44_marks_end: L44,
     g45_one_reader: G45,
+    g46_commits_finished: G46,
+    g47_keys_in_turn: G47,
+    g48_starts_with_lease: G48,
     q01_none_dropped: Q1,
     q02_accepted_is_done: Q2,
     q03_one_holder: Q3,

@@ -238,6 +238,9 @@ impl Process {
             .offsets(group, member, Some(&[partition]))?;
         Ok(ClientResponse::Offset(
             found.first().map(|found| found.committed.offset),
+            found
+                .first()
+                .map_or_default(|found| found.committed.metadata.clone()),
         ))
     }
 

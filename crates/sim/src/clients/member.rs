@@ -1,6 +1,8 @@
 //! A simulated consumer group member. It joins the group, takes its assigned partitions, consumes
 //! and commits records, and releases partitions. At random it also leaves, crashes or stalls, and
-//! then comes back.
+//! then comes back. In some runs its records go through [`handlers`].
+
+mod handlers;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,9 +13,13 @@ use tidelog_group::{
 };
 use tidelog_history::EventKind;
 use tidelog_history::event::{CommitResult, Name, Request};
-use tidelog_types::lease::Lease;
+use tidelog_history::handler_event::HandlerEvent;
+use tidelog_member::membership::{Contact, Identity, is_removal};
+use tidelog_member::ranges;
+use tidelog_member::reconcile::{RevocationTracker, steps};
 use tidelog_types::{ErrorCode, GroupId, LeaderEpoch, Offset, Refusal, TopicIdPartition};
 
+use self::handlers::Handlers;
 use super::leaders::{Leaders, PendingRequest};
 use super::reader::records_of;
 use crate::broker::partition_of;
@@ -33,14 +39,14 @@ pub(super) struct Member {
     leaders: Leaders,
     base: String,
     lives: u32,
-    id: MemberId,
-    epoch: MemberEpoch,
+    identity: Identity,
     stream: Option<Stream>,
     owned: BTreeMap<TopicIdPartition, OwnedPartition>,
     /// An assignment that the member has received but not applied yet, with the time at which it
     /// will be applied.
     directive: Option<Directive>,
-    lease: Lease<Duration>,
+    contact: Contact<Duration>,
+    handlers: Option<Box<Handlers>>,
     connect_at: Duration,
     /// True if the member has just resumed from a stall. Its next action is based on its outdated
     /// state.
@@ -63,36 +69,45 @@ struct Stream {
     is_open: bool,
     deadline: Duration,
     beat_at: Duration,
+    revocations: RevocationTracker<TopicIdPartition>,
 }
+
+/// An offset with its metadata.
+type Commit = (Offset, String);
 
 /// State of a partition that the member owns.
 #[derive(Debug, Default)]
 struct OwnedPartition {
     position: Option<Offset>,
     epoch: Option<LeaderEpoch>,
-    committed: Option<Offset>,
+    committed: Option<Commit>,
     reading: Option<PendingRequest<()>>,
     fetching_offset: Option<PendingRequest<Request>>,
-    committing: Option<PendingRequest<(Request, Offset)>>,
+    committing: Option<PendingRequest<(Request, Commit)>>,
     commit_at: Duration,
     read_at: Duration,
+    /// Set once the partition waits for its handlers, and true once its last commit has begun.
+    handover: Option<bool>,
 }
 
 impl Member {
-    pub(super) fn new(address: Address, number: u32, context: &Context) -> Self {
+    pub(super) fn new(address: Address, number: u32, context: &mut Context) -> Self {
         let base = format!("member-{number}");
         Self {
             address,
             group: MEMBERS_GROUP.parse().expect("a group's id"),
             leaders: Leaders::default(),
-            id: format!("{base}-1").parse().expect("a member's id"),
+            identity: Identity {
+                member_id: format!("{base}-1"),
+                ..Identity::default()
+            },
             base,
             lives: 1,
-            epoch: MemberEpoch::NONE,
             stream: None,
             owned: BTreeMap::new(),
             directive: None,
-            lease: Lease::default(),
+            contact: Contact::new(context.config.group_session / 3),
+            handlers: Handlers::of_run(context),
             connect_at: Duration::from_secs(2),
             was_stalled: false,
             is_calm: context.config.is_directed,
@@ -104,16 +119,27 @@ impl Member {
         name(MEMBERS_GROUP)
     }
 
-    /// Returns each owned partition with the offset of the next record to consume, if known.
+    /// Returns each owned partition with the offset of its first unfinished record, if known.
     pub(super) fn positions(&self) -> impl Iterator<Item = (TopicIdPartition, Option<Offset>)> {
-        self.owned.iter().map(|(id, owned)| (*id, owned.position))
+        self.owned.iter().map(|(id, owned)| match &self.handlers {
+            Some(handlers) => (*id, handlers.frontier(*id)),
+            None => (*id, owned.position),
+        })
     }
 
     /// True if the member has consumed records for which it has not sent a commit yet.
     pub(super) fn owes_commit(&self) -> bool {
-        self.owned
-            .values()
-            .any(|owned| owned.position != owned.committed && owned.committing.is_none())
+        self.owned.keys().any(|id| self.owed_commit(*id).is_some())
+    }
+
+    /// Returns the commit that a partition needs, unless one is under way.
+    fn owed_commit(&self, id: TopicIdPartition) -> Option<Commit> {
+        let owned = self.owned.get(&id).filter(|owned| owned.committing.is_none())?;
+        let commit = match &self.handlers {
+            Some(handlers) => handlers.committable(id),
+            None => owned.position.map(|offset| (offset, String::new())),
+        };
+        commit.filter(|commit| owned.committed.as_ref() != Some(commit))
     }
 
     /// Resumes the member after a stall. It continues as if no time had passed.
@@ -129,16 +155,18 @@ impl Member {
                 self.commit(id, context);
             }
         }
-        let session = context.config.group_session;
         if self
-            .lease
-            .last_contact()
-            .is_some_and(|received| received + session <= context.now)
+            .contact
+            .session_deadline()
+            .is_some_and(|at| at <= context.now)
         {
             self.lose(context);
         }
         self.behave(context);
-        self.act(context);
+        self.run_handlers(context);
+        if self.hand_over(context) {
+            self.act(context);
+        }
         self.keep_stream(context);
         for id in self.partitions() {
             self.work(id, context);
@@ -171,7 +199,12 @@ impl Member {
     }
 
     fn name(&self) -> Name {
-        name(self.id.as_str())
+        name(&self.identity.member_id)
+    }
+
+    fn id_and_epoch(&self) -> (MemberId, MemberEpoch) {
+        let id = self.identity.member_id.parse().expect("a member's id");
+        (id, MemberEpoch(self.identity.epoch))
     }
 
     fn coordinator(&self, context: &Context) -> TopicIdPartition {
@@ -184,7 +217,7 @@ impl Member {
 
     /// Occasionally leaves gracefully or crashes.
     fn behave(&mut self, context: &mut Context) {
-        if self.is_calm || self.epoch == MemberEpoch::NONE || !context.random.per_mille(2) {
+        if self.is_calm || !self.identity.is_member() || !context.random.per_mille(2) {
             return;
         }
         if context.random.per_mille(500) {
@@ -211,9 +244,8 @@ impl Member {
         });
         self.forget(context);
         self.lives += 1;
-        self.id = format!("{}-{}", self.base, self.lives)
-            .parse()
-            .expect("a member's id");
+        self.identity.member_id = format!("{}-{}", self.base, self.lives);
+        self.handlers = Handlers::of_run(context);
         self.connect_at = context.now + context.random.millis(50, 4000);
     }
 
@@ -233,14 +265,21 @@ impl Member {
 
     fn forget(&mut self, context: &mut Context) {
         for id in self.partitions() {
-            self.abandon_commit(id, context);
+            self.drop_partition(id, context);
         }
-        self.owned.clear();
         self.directive = None;
-        self.epoch = MemberEpoch::NONE;
-        self.lease = Lease::default();
+        self.identity.lose();
+        self.contact.lose();
         if let Some(stream) = self.stream.take() {
             context.close(stream.handle);
+        }
+    }
+
+    fn drop_partition(&mut self, id: TopicIdPartition, context: &mut Context) {
+        self.abandon_commit(id, context);
+        self.owned.remove(&id);
+        if let Some(handlers) = &mut self.handlers {
+            handlers.lose(id);
         }
     }
 
@@ -267,7 +306,6 @@ impl Member {
 
     fn keep_stream(&mut self, context: &mut Context) {
         let now = context.now;
-        let timeout = context.config.group_session / 3;
         let Some(stream) = &mut self.stream else {
             if self.connect_at <= now
                 && let Some((leader, _)) = self.leaders.of(self.coordinator(context))
@@ -277,24 +315,21 @@ impl Member {
                     is_open: false,
                     deadline: now + JOIN_TIMEOUT,
                     beat_at: now + context.config.group_heartbeat,
+                    revocations: RevocationTracker::at_join(BTreeSet::new()),
                 });
             }
             return;
         };
         let is_late = !stream.is_open && stream.deadline <= now;
-        let is_silent = stream.is_open
-            && self
-                .lease
-                .unanswered_since()
-                .is_some_and(|sent| sent + timeout <= now);
+        let is_silent = stream.is_open && self.contact.response_deadline().is_some_and(|at| at <= now);
         if is_late || is_silent {
             self.broken(context);
-        } else if stream.is_open && stream.beat_at <= now && self.epoch != MemberEpoch::NONE {
+        } else if stream.is_open && stream.beat_at <= now && self.identity.is_member() {
             stream.beat_at = now + context.config.group_heartbeat;
-            self.lease.heartbeat_sent(now);
+            self.contact.lease.heartbeat_sent(now);
             context.send_on(
                 stream.handle,
-                Message::Member(MemberMessage::Heartbeat(self.epoch)),
+                Message::Member(MemberMessage::Heartbeat(MemberEpoch(self.identity.epoch))),
             );
         }
     }
@@ -302,17 +337,14 @@ impl Member {
     fn opened(&mut self, handle: Handle, context: &mut Context) {
         let topics = context.config.topics.iter().map(|topic| topic.name.clone());
         let subscription = Subscription::new(topics.collect(), None, AssignorName::Uniform);
-        let owned = match self.epoch {
-            MemberEpoch::NONE => BTreeSet::new(),
-            _ => self.owned.keys().copied().collect(),
-        };
+        let (member, epoch) = self.id_and_epoch();
         let join = Join {
             group: self.group.clone(),
-            member: self.id.clone(),
-            epoch: self.epoch,
+            member,
+            epoch,
             instance_id: None,
             subscription: subscription.expect("topics were named"),
-            owned,
+            owned: self.owned.keys().copied().collect(),
             client_id: String::new(),
             client_host: String::new(),
             max_poll_interval: Duration::from_secs(20),
@@ -322,19 +354,23 @@ impl Member {
             return;
         };
         stream.is_open = true;
-        self.lease.join_sent(context.now);
+        stream.revocations = RevocationTracker::at_join(join.owned.clone());
+        self.contact.lease.join_sent(context.now);
         context.send_on(handle, Message::Member(MemberMessage::Join(Box::new(join))));
     }
 
     fn on_effect(&mut self, effect: Effect, context: &mut Context) {
         match effect {
-            Effect::Joined { epoch, lease, .. } => {
-                self.lease.renew(lease.unwrap_or_default());
-                self.epoch = epoch;
+            Effect::Joined {
+                member, epoch, lease, ..
+            } => {
+                self.contact.set_session_timeout(context.config.group_session);
+                self.identity.joined(member.as_str().to_owned(), epoch.0);
+                self.answered(lease, context);
             }
             Effect::HeartbeatResponse { epoch, lease, .. } => {
-                self.lease.renew(lease.unwrap_or_default());
-                self.epoch = self.epoch.max(epoch);
+                self.identity.raise_epoch(epoch.0);
+                self.answered(lease, context);
             }
             Effect::Assign {
                 version,
@@ -342,7 +378,10 @@ impl Member {
                 partitions,
                 ..
             } => {
-                self.epoch = self.epoch.max(epoch);
+                self.identity.raise_epoch(epoch.0);
+                if let Some(stream) = &mut self.stream {
+                    stream.revocations.assigned(version.0, &partitions);
+                }
                 let after = match context.random.below(10) {
                     0..5 => Duration::ZERO,
                     5..9 => context.random.millis(1, 400),
@@ -356,17 +395,20 @@ impl Member {
                 });
             }
             Effect::End { error, .. } => {
-                let code = error.map(|error| error.code);
-                if matches!(
-                    code,
-                    Some(ErrorCode::FencedMemberEpoch | ErrorCode::UnknownMemberId)
-                ) {
+                if error.is_some_and(|error| is_removal(error.code)) {
                     self.lose(context);
                 } else {
                     self.broken(context);
                 }
             }
             Effect::Reply { .. } => {}
+        }
+    }
+
+    fn answered(&mut self, term: Option<Duration>, context: &mut Context) {
+        self.contact.answered(term);
+        if let Some(end) = self.contact.lease.end().filter(|_| self.handlers.is_some()) {
+            context.record_of_handlers(HandlerEvent::Leased(self.name(), end));
         }
     }
 
@@ -382,18 +424,9 @@ impl Member {
             target,
             ..
         } = directive;
-        let excess = self
-            .owned
-            .keys()
-            .filter(|id| !target.contains(id))
-            .copied()
-            .collect();
-        self.give_up(&excess, context);
-        let new: Vec<_> = target
-            .iter()
-            .filter(|id| !self.owned.contains_key(id))
-            .copied()
-            .collect();
+        let steps = steps(&self.owned.keys().copied().collect(), &target);
+        self.give_up(&steps.revoke, context);
+        let new = Vec::from_iter(steps.begin);
         if !new.is_empty() {
             context.record(EventKind::Assigned {
                 group: Self::group(),
@@ -405,7 +438,10 @@ impl Member {
         for id in new {
             self.owned.insert(id, OwnedPartition::default());
         }
-        if let Some(stream) = &self.stream {
+        // Members without handlers confirm every assignment, as those in other languages do.
+        if let Some(stream) = &mut self.stream
+            && (stream.revocations.reconciled(version.0) || self.handlers.is_none())
+        {
             let owned = self.owned.keys().copied().collect();
             let message = MemberMessage::Revoked { version, owned };
             context.send_on(stream.handle, Message::Member(message));
@@ -417,8 +453,7 @@ impl Member {
             return;
         }
         for id in partitions {
-            self.abandon_commit(*id, context);
-            self.owned.remove(id);
+            self.drop_partition(*id, context);
         }
         context.record(EventKind::GaveUp {
             group: Self::group(),
@@ -459,7 +494,12 @@ impl Member {
         let Some(owned) = self.owned.get_mut(&id) else {
             return;
         };
-        if owned.read_at > now || owned.reading.is_some() || owned.fetching_offset.is_some() {
+        let is_full = self
+            .handlers
+            .as_ref()
+            .is_some_and(|handlers| !handlers.wants_more(id));
+        let is_busy = owned.reading.is_some() || owned.fetching_offset.is_some();
+        if owned.read_at > now || is_busy || is_full || owned.handover.is_some() {
             return self.commit_if_due(id, context);
         }
         match owned.position {
@@ -506,7 +546,7 @@ impl Member {
         });
         let body = ClientRequest::Offsets {
             group: self.group.clone(),
-            member: Some((self.id.clone(), self.epoch)),
+            member: Some(self.id_and_epoch()),
             partition: id,
         };
         let pending_request =
@@ -535,14 +575,12 @@ impl Member {
         let Some(topic) = topic.map(|topic| topic.name.clone()) else {
             return;
         };
-        let Some(owned) = self.owned.get_mut(&id) else {
+        let Some((offset, metadata)) = self.owed_commit(id) else {
             return;
         };
-        let (Some(offset), true) = (owned.position, owned.committing.is_none()) else {
-            return;
-        };
-        if owned.committed == Some(offset) {
-            return;
+        if self.handlers.is_some() {
+            let ranges = ranges::decode(offset, &metadata);
+            context.record_of_handlers(HandlerEvent::Committing(id, offset, ranges));
         }
         let request = Request(context.fresh());
         context.record(EventKind::CommitBegan {
@@ -553,7 +591,7 @@ impl Member {
         });
         let body = ClientRequest::Commit {
             group: self.group.clone(),
-            member: Some((self.id.clone(), self.epoch)),
+            member: Some(self.id_and_epoch()),
             offsets: vec![OffsetToCommit {
                 topic,
                 topic_id: Some(id.topic_id),
@@ -561,18 +599,15 @@ impl Member {
                 offset: Some(offset),
                 is_beginning: false,
                 leader_epoch: None,
-                metadata: String::new(),
+                metadata: metadata.clone(),
             }],
         };
         let wait = Duration::from_secs(3);
-        owned.committing = Some(PendingRequest::request(
-            self.address,
-            leader,
-            body,
-            wait,
-            (request, offset),
-            context,
-        ));
+        let purpose = (request, (offset, metadata));
+        let pending = PendingRequest::request(self.address, leader, body, wait, purpose, context);
+        if let Some(owned) = self.owned.get_mut(&id) {
+            owned.committing = Some(pending);
+        }
     }
 
     fn on_response(&mut self, id: u64, response: ClientResponse, context: &mut Context) {
@@ -600,8 +635,9 @@ impl Member {
         };
         owned.read_at = context.now + pause;
         match response {
+            _ if owned.handover.is_some() => {}
             // The records are fetched again, which stands for keeping them in a buffer.
-            ClientResponse::Fetched { .. } if !self.lease.holds(context.now) => {}
+            ClientResponse::Fetched { .. } if !self.contact.lease.holds(context.now) => {}
             ClientResponse::Fetched {
                 batches,
                 leader_epoch,
@@ -610,7 +646,13 @@ impl Member {
             } => {
                 owned.epoch = owned.epoch.max(Some(leader_epoch));
                 let from = owned.position.unwrap_or(next);
-                for record in records_of(&batches).filter(|record| record.offset >= from) {
+                let records = records_of(&batches).filter(|record| record.offset >= from);
+                if let Some(handlers) = &mut self.handlers {
+                    let fetched = (records, leader_epoch, next.max(from));
+                    owned.position = Some(handlers.admit(&member, id, fetched, context));
+                    return;
+                }
+                for record in records {
                     context.record(EventKind::Delivered {
                         group: Self::group(),
                         member: member.clone(),
@@ -620,7 +662,12 @@ impl Member {
                 }
                 owned.position = Some(next);
             }
-            ClientResponse::Ends { start, .. } => owned.position = owned.position.max(Some(start)),
+            ClientResponse::Ends { start, .. } => {
+                owned.position = owned.position.max(Some(start));
+                if let Some(handlers) = &mut self.handlers {
+                    handlers.skip_to(id, start);
+                }
+            }
             ClientResponse::Refused(error) => {
                 self.leaders.refused(id, Some(&error));
                 if error.code == ErrorCode::OffsetOutOfRange {
@@ -656,11 +703,15 @@ impl Member {
         context: &mut Context,
     ) {
         match response {
-            ClientResponse::Offset(offset) => {
+            ClientResponse::Offset(offset, metadata) => {
                 context.record(EventKind::OffsetReturned { request, offset });
+                let start = offset.unwrap_or(Offset::ZERO);
+                if let Some(handlers) = &mut self.handlers {
+                    handlers.begin(id, start, &metadata);
+                }
                 if let Some(owned) = self.owned.get_mut(&id) {
-                    owned.position = Some(offset.unwrap_or(Offset::ZERO));
-                    owned.committed = offset;
+                    owned.position = Some(start);
+                    owned.committed = offset.map(|offset| (offset, metadata));
                 }
             }
             ClientResponse::Refused(error) => self.refused(id, &error, context),
@@ -671,7 +722,7 @@ impl Member {
     fn committed(
         &mut self,
         id: TopicIdPartition,
-        (request, offset): (Request, Offset),
+        (request, commit): (Request, Commit),
         response: ClientResponse,
         context: &mut Context,
     ) {
@@ -687,7 +738,7 @@ impl Member {
             CommitResult::Acknowledged => {
                 seen.commits += 1;
                 if let Some(owned) = self.owned.get_mut(&id) {
-                    owned.committed = Some(offset);
+                    owned.committed = Some(commit);
                 }
             }
             CommitResult::Refused => seen.zombie_commits += 1,

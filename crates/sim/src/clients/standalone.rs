@@ -231,7 +231,7 @@ fn begin(partition: TopicIdPartition, offset: Option<Offset>, context: &mut Cont
 
 fn on_response(about: &Purpose, response: ClientResponse, context: &mut Context) -> TaskOutcome {
     match (about, response) {
-        (Purpose::Offset(request), ClientResponse::Offset(offset)) => {
+        (Purpose::Offset(request), ClientResponse::Offset(offset, _)) => {
             context.record(EventKind::OffsetReturned {
                 request: *request,
                 offset,

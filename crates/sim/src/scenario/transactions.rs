@@ -177,7 +177,7 @@ impl Cluster {
             partition: self.transactions().input(),
         };
         match self.repeat(self.offsets_partition(), &request)? {
-            ClientResponse::Offset(offset) => Ok(offset.map(|offset| offset.0)),
+            ClientResponse::Offset(offset, _) => Ok(offset.map(|offset| offset.0)),
             other => unreachable!("an offset's query is answered with {other:?}"),
         }
     }

@@ -17,7 +17,6 @@
 //!    pass a `Command` to the session, which sends Revoked to the coordinator. Finally it starts
 //!    fetching the new partitions.
 
-mod reconcile;
 mod reconciler;
 mod session;
 mod stream;

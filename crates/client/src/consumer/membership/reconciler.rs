@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidelog_member::reconcile::steps;
 use tidelog_types::{ErrorCode, TopicPartition};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 
-use super::reconcile::steps;
 use super::{Command, Commands, Directive};
 use crate::client::Client;
 use crate::consumer::committer::Committer;

@@ -5,8 +5,8 @@ use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidelog_types::ErrorCode;
-use tidelog_types::lease::{self, Lease};
+use tidelog_member::membership::{Contact, Identity, is_removal};
+use tidelog_types::{ErrorCode, lease};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
@@ -28,9 +28,6 @@ const LAST_COMMIT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum time that a join waits for another process to release the instance id. After a process
 /// is killed, the coordinator must notice its broken connection, and wait for its lease.
 const INSTANCE_RELEASE_TIMEOUT: Duration = Duration::from_secs(15);
-/// If the coordinator does not respond within the session timeout divided by this number, the
-/// member looks up its coordinator again.
-const RESPONSE_TIMEOUT_DIVISOR: u32 = 3;
 /// Time without a response after which a member asks whether its coordinator has a successor.
 const OVERDUE: Duration = Duration::from_millis(500);
 /// A member has only seconds to resume, so its pauses between attempts are divided by this number.
@@ -68,9 +65,7 @@ pub(crate) struct Session {
     directives: watch::Sender<Directive>,
     commands: mpsc::UnboundedReceiver<Command>,
     stream: u64,
-    /// Has no last contact while the consumer is not a member of the group.
-    lease: Lease<Instant>,
-    timeout: Duration,
+    contact: Contact<Instant>,
     /// True if the log has reported the end of the lease.
     is_paused: bool,
     /// No further pause is reported before this time.
@@ -100,8 +95,7 @@ impl Session {
             directives,
             commands,
             stream: 0,
-            lease: Lease::default(),
-            timeout: JOIN_TIMEOUT,
+            contact: Contact::new(JOIN_TIMEOUT),
             is_paused: false,
             next_warning: Instant::now(),
             late: None,
@@ -115,7 +109,7 @@ impl Session {
     pub(crate) async fn run(mut self) {
         let mut pauses = crate::backoff::delays();
         loop {
-            let contact_before = self.lease.last_contact();
+            let contact_before = self.contact.lease.last_contact();
             match self.run_stream().await {
                 StreamEnd::Left => return,
                 StreamEnd::Fatal(error) => {
@@ -142,14 +136,18 @@ impl Session {
             }
             // The consumer is closing and is not a member of the group, so there is no need to send
             // Leave.
-            if self.leaving && self.lease.last_contact().is_none() {
+            if self.leaving && self.contact.lease.last_contact().is_none() {
                 return;
             }
-            if self.lease.last_contact() != contact_before {
+            if self.contact.lease.last_contact() != contact_before {
                 pauses = crate::backoff::delays();
             }
             let pause = pauses.next().unwrap_or(crate::backoff::LONGEST);
-            let divisor = self.lease.last_contact().map_or(1, |_| RESUME_PAUSE_DIVISOR);
+            let divisor = self
+                .contact
+                .lease
+                .last_contact()
+                .map_or(1, |_| RESUME_PAUSE_DIVISOR);
             tokio::time::sleep(pause / divisor).await;
         }
     }
@@ -173,14 +171,9 @@ impl Session {
         }
     }
 
-    /// Returns the time at which the session expires unless the coordinator responds first.
-    fn session_deadline(&self) -> Option<Instant> {
-        self.lease.last_contact().map(|at| at + self.timeout)
-    }
-
     /// Opens a stream and serves it until it ends.
     async fn run_stream(&mut self) -> StreamEnd {
-        let session_deadline = self.session_deadline();
+        let session_deadline = self.contact.session_deadline();
         let shared = Arc::clone(&self.shared);
         let opened = tokio::select! {
             opened = self.open() => opened,
@@ -216,17 +209,15 @@ impl Session {
             if self.leave_if_link_is_slow(stream).await {
                 return StreamEnd::SlowLink(address.clone());
             }
-            let timeout =
-                (self.lease.last_contact()).map_or(JOIN_TIMEOUT, |_| self.timeout / RESPONSE_TIMEOUT_DIVISOR);
-            let unanswered_since = self.lease.unanswered_since();
-            let answer_by = unanswered_since.map(|sent| sent + timeout);
+            let unanswered_since = self.contact.lease.unanswered_since();
+            let answer_by = self.contact.response_deadline();
             let look_at = unanswered_since.map(|sent| metadata.look_if_late(sent, Instant::now()));
             let is_overdue = unanswered_since.is_some_and(|sent| sent.elapsed() >= OVERDUE);
             if is_overdue {
                 self.warn_of_pause();
             }
             let idle_by = self.idle_by();
-            let session_deadline = self.session_deadline();
+            let session_deadline = self.contact.session_deadline();
             let end = tokio::select! {
                 event = stream.events.next() => match event {
                     Ok(Some(event)) => self.on_event(event, stream),
@@ -251,7 +242,11 @@ impl Session {
 
     async fn open(&mut self) -> Result<MemberStream, StreamEnd> {
         let inner = &self.client.inner;
-        let timeout = self.lease.last_contact().map_or(JOIN_TIMEOUT, |_| LOOKUP_TIMEOUT);
+        let timeout = self
+            .contact
+            .lease
+            .last_contact()
+            .map_or(JOIN_TIMEOUT, |_| LOOKUP_TIMEOUT);
         let found = inner.coordinator_channel(&self.membership.group, timeout);
         let (address, _) = found.await.map_err(broken_or_fatal)?;
         let channel = inner.connections.in_lane(Lane::Sessions, &address);
@@ -260,9 +255,10 @@ impl Session {
         self.directives
             .send_if_modified(|directive| directive.target.take().is_some());
         let identity = self.shared.identity();
-        let owned = match identity.epoch {
-            0 => BTreeSet::new(),
-            _ => self.shared.with_slots(|slots| slots.owned(identity.incarnation)),
+        let owned = if identity.is_member() {
+            self.shared.with_slots(|slots| slots.owned(identity.incarnation))
+        } else {
+            BTreeSet::new()
         };
         let join = JoinRequest {
             group: self.membership.group.to_string(),
@@ -289,7 +285,7 @@ impl Session {
         match opened {
             Ok(stream) => {
                 self.stream += 1;
-                self.lease.join_sent(stream.began);
+                self.contact.lease.join_sent(stream.began);
                 Ok(stream)
             }
             Err(error) => {
@@ -322,17 +318,15 @@ impl Session {
                 session_timeout,
                 lease,
             } => {
-                self.timeout = session_timeout;
+                self.contact.set_session_timeout(session_timeout);
                 self.answered(lease);
                 self.unreleased = None;
                 self.outage = None;
                 self.shared.set_join_error(None);
                 tracing::info!(group = %self.membership.group, coordinator = %stream.address, epoch, "connected to the group coordinator");
                 stream.heartbeat = Heartbeat::every(heartbeat_interval.min(lease::RENEWAL_INTERVAL));
-                self.shared.set_identity(|identity| {
-                    identity.member_id = member_id;
-                    identity.epoch = epoch;
-                });
+                self.shared
+                    .set_identity(|identity| identity.joined(member_id, epoch));
             }
             CoordinatorEvent::Assignment {
                 version,
@@ -364,10 +358,10 @@ impl Session {
 
     /// Renews the lease after a response.
     fn answered(&mut self, term: Option<Duration>) {
-        self.lease.renew(term.unwrap_or(lease::TERM.min(self.timeout)));
-        self.shared.deliver_until(self.lease.end());
+        self.contact.answered(term);
+        self.shared.deliver_until(self.contact.lease.end());
         let (now, earlier) = (Instant::now(), self.late.take());
-        if !self.lease.holds(now) {
+        if !self.contact.lease.holds(now) {
             self.late = Some(earlier.map_or(now, |late| late.start)..now);
         } else if std::mem::take(&mut self.is_paused) {
             tracing::info!(group = %self.membership.group, "the consumer still owns its partitions, and continues");
@@ -378,6 +372,7 @@ impl Session {
     fn warn_of_pause(&mut self) {
         let now = Instant::now();
         let is_due = self
+            .contact
             .lease
             .end()
             .is_some_and(|end| end.max(self.next_warning) <= now);
@@ -392,8 +387,7 @@ impl Session {
     }
 
     fn raise_epoch(&self, epoch: u32) {
-        self.shared
-            .set_identity(|identity| identity.epoch = identity.epoch.max(epoch));
+        self.shared.set_identity(|identity| identity.raise_epoch(epoch));
     }
 
     fn publish_assignment(&self, version: u64, target: BTreeSet<AssignedPartition>) {
@@ -411,7 +405,7 @@ impl Session {
         let group = &self.membership.group;
         let error = refusal.error.context(format!("group {group}"));
         match error.code() {
-            Some(ErrorCode::FencedMemberEpoch | ErrorCode::UnknownMemberId) => StreamEnd::Lost(error),
+            Some(code) if is_removal(code) => StreamEnd::Lost(error),
             Some(ErrorCode::UnreleasedInstanceId) => {
                 let since = *self.unreleased.get_or_insert_with(Instant::now);
                 if since.elapsed() < INSTANCE_RELEASE_TIMEOUT {
@@ -454,14 +448,14 @@ impl Session {
         if self.leaving {
             return ControlFlow::Continue(());
         }
-        self.lease.heartbeat_sent(Instant::now());
+        self.contact.lease.heartbeat_sent(Instant::now());
         let epoch = self.shared.identity().epoch;
         broken_if_failed(stream.send(MemberMessage::Heartbeat { epoch }))
     }
 
     /// Returns the time at which `max_poll_interval` expires unless the application polls first.
     fn idle_by(&self) -> Option<Instant> {
-        self.lease.last_contact()?;
+        self.contact.lease.last_contact()?;
         Some(self.shared.idle_since() + self.membership.max_poll_interval)
     }
 
@@ -514,18 +508,15 @@ impl Session {
     ///
     /// `next` says in the log what the consumer does next.
     fn lose(&mut self, why: &Error, next: &str) {
-        (self.lease, self.is_paused) = (Lease::default(), false);
+        self.contact.lose();
+        self.is_paused = false;
         self.shared.deliver_until(None);
-        let mut incarnation = 0;
-        self.shared.set_identity(|identity| {
-            identity.incarnation += 1;
-            identity.epoch = 0;
-            incarnation = identity.incarnation;
-        });
+        self.shared.set_identity(Identity::lose);
+        let incarnation = self.shared.identity().incarnation;
         let count = self.stop_reading();
         let error = match why.code() {
             // The coordinator's advice to rejoin is for this library, not for the log's reader.
-            Some(ErrorCode::UnknownMemberId | ErrorCode::FencedMemberEpoch) => why.fact(),
+            Some(code) if is_removal(code) => why.fact(),
             _ => why.to_string(),
         };
         tracing::warn!(

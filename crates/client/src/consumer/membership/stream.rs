@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use tidelog_member::reconcile::RevocationTracker;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, Interval, MissedTickBehavior};
 
-use super::reconcile::RevocationTracker;
 use crate::connection::Channel;
 use crate::error::{Error, ErrorKind, Result};
-use crate::wire::session::{Events, JoinRequest, MemberMessage, session};
+use crate::wire::session::{AssignedPartition, Events, JoinRequest, MemberMessage, session};
 
 /// Timeout for finding the coordinator, and for being admitted by it.
 pub(super) const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -22,7 +22,7 @@ pub(super) struct MemberStream {
     pub(super) began: Instant,
     pub(super) events: Events,
     unsent: mpsc::Sender<MemberMessage>,
-    pub(super) revocations: RevocationTracker,
+    pub(super) revocations: RevocationTracker<AssignedPartition>,
     pub(super) heartbeat: Heartbeat,
 }
 

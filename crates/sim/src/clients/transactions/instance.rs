@@ -259,7 +259,7 @@ impl Instance {
                 }
                 self.adopt(producer);
             }
-            (Some(Step::Position), ClientResponse::Offset(offset)) => {
+            (Some(Step::Position), ClientResponse::Offset(offset, _)) => {
                 self.position = offset.unwrap_or_default().0;
             }
             (Some(Step::Write(partition, values)), _) => {

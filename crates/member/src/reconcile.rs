@@ -1,21 +1,19 @@
-//! Assignment reconciliation logic without I/O. It computes which partitions to revoke, which to
-//! start reading, and whether the coordinator expects a Revoked message.
+//! Computes which partitions a member revokes, which it starts to read, and whether the coordinator
+//! expects a Revoked message. A partition `P` includes its topic's id.
 
 use std::collections::BTreeSet;
 
-use crate::wire::session::AssignedPartition;
-
 /// The steps from the owned partitions to the target assignment.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(super) struct Steps {
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Steps<P> {
     /// Partitions to revoke first.
-    pub(super) revoke: BTreeSet<AssignedPartition>,
+    pub revoke: BTreeSet<P>,
     /// Partitions to start reading afterwards.
-    pub(super) begin: BTreeSet<AssignedPartition>,
+    pub begin: BTreeSet<P>,
 }
 
 /// Compares the owned partitions with the target assignment.
-pub(super) fn steps(owned: &BTreeSet<AssignedPartition>, target: &BTreeSet<AssignedPartition>) -> Steps {
+pub fn steps<P: Ord + Clone>(owned: &BTreeSet<P>, target: &BTreeSet<P>) -> Steps<P> {
     Steps {
         revoke: owned.difference(target).cloned().collect(),
         begin: target.difference(owned).cloned().collect(),
@@ -27,15 +25,15 @@ pub(super) fn steps(owned: &BTreeSet<AssignedPartition>, target: &BTreeSet<Assig
 /// The coordinator expects Revoked after every assignment that takes a partition away. That is any
 /// partition which the coordinator assigned earlier on this stream, or which the member listed in
 /// its Join. This holds even if the member never started to read the partition.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(super) struct RevocationTracker {
-    last_assignment: BTreeSet<AssignedPartition>,
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RevocationTracker<P> {
+    last_assignment: BTreeSet<P>,
     version: Option<u64>,
 }
 
-impl RevocationTracker {
+impl<P: Ord + Clone> RevocationTracker<P> {
     /// Creates the tracker for a new stream whose Join listed `owned`.
-    pub(super) fn at_join(owned: BTreeSet<AssignedPartition>) -> Self {
+    pub const fn at_join(owned: BTreeSet<P>) -> Self {
         Self {
             last_assignment: owned,
             version: None,
@@ -43,7 +41,7 @@ impl RevocationTracker {
     }
 
     /// Records a received assignment.
-    pub(super) fn assigned(&mut self, version: u64, target: &BTreeSet<AssignedPartition>) {
+    pub fn assigned(&mut self, version: u64, target: &BTreeSet<P>) {
         if !self.last_assignment.is_subset(target) {
             self.version = Some(version);
         }
@@ -53,7 +51,7 @@ impl RevocationTracker {
     /// Records that the member has applied the assignment `version`. Returns true if Revoked must
     /// be sent now. Returns false if the coordinator expects no Revoked message, or expects it only
     /// after a newer assignment.
-    pub(super) fn reconciled(&mut self, version: u64) -> bool {
+    pub fn reconciled(&mut self, version: u64) -> bool {
         let waits = self.version.is_some_and(|owed| version >= owed);
         if waits {
             self.version = None;
@@ -64,21 +62,14 @@ impl RevocationTracker {
 
 #[cfg(test)]
 mod tests {
-    use tidelog_types::TopicId;
-
     use super::*;
-    use crate::fake::partition;
 
-    fn set(indexes: impl IntoIterator<Item = u32>) -> BTreeSet<AssignedPartition> {
+    fn set(indexes: impl IntoIterator<Item = u32>) -> BTreeSet<(u128, u32)> {
         of_topic(1, indexes)
     }
 
-    fn of_topic(id: u128, indexes: impl IntoIterator<Item = u32>) -> BTreeSet<AssignedPartition> {
-        let one = |index| AssignedPartition {
-            partition: partition("t", index),
-            topic_id: TopicId(uuid::Uuid::from_u128(id)),
-        };
-        indexes.into_iter().map(one).collect()
+    fn of_topic(id: u128, indexes: impl IntoIterator<Item = u32>) -> BTreeSet<(u128, u32)> {
+        indexes.into_iter().map(|index| (id, index)).collect()
     }
 
     #[test]
