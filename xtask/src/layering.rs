@@ -265,7 +265,7 @@ const MAY_NAME: &[(&str, &[&str])] = &[
         ],
     ),
     ("tidelog-toolkit", &["types", "amqp", "client", "schema"]),
-    ("tidelog-mirror", &["types", "record", "client", "tls"]),
+    ("tidelog-mirror", &["types", "record", "client", "toolkit", "tls"]),
     ("tidelog-console", &["types", "fair", "client", "toolkit"]),
     (
         "tidelog",
@@ -289,12 +289,14 @@ const MAY_NAME: &[(&str, &[&str])] = &[
     ),
     (
         "tidelog-tests",
-        &["types", "record", "client", "history", "amqp", "tls", "ports"],
+        &[
+            "types", "record", "client", "toolkit", "history", "amqp", "tls", "ports",
+        ],
     ),
     (
         "tidelog-proving",
         &[
-            "types", "proto", "client", "history", "amqp", "sqs", "filter", "tls", "tests",
+            "types", "proto", "client", "toolkit", "history", "amqp", "sqs", "filter", "tls", "tests",
         ],
     ),
     (

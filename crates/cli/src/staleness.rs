@@ -1,6 +1,6 @@
 //! Detects responses from a broker whose metadata may be out of date.
 
-use tidelog_client::admin::BrokerStanding;
+use tidelog_client::admin::v1::BrokerStanding;
 pub(crate) use tidelog_toolkit::verdict::stale;
 
 use crate::exit::{Exit, Failure};
@@ -27,7 +27,7 @@ pub(crate) mod tests {
     pub(crate) fn standing(stale: bool, since: Option<Duration>) -> BrokerStanding {
         BrokerStanding {
             broker_id: 3,
-            since_contact: since,
+            contact_ms_ago: since.map(|since| since.as_millis() as u64),
             stale,
             unready_reasons: Vec::new(),
         }

@@ -153,9 +153,9 @@ impl Error {
     }
 
     /// Returns true if the call may have taken effect despite the error.
-    pub(crate) fn is_outcome_unknown(&self) -> bool {
+    pub fn is_outcome_unknown(&self) -> bool {
         let is_late = self.kind == ErrorKind::Refused(ErrorCode::RequestTimedOut);
-        !self.is_unsent && (is_late || self.is_lost_connection())
+        !self.is_unsent && (is_late || self.warns_of_unknown_outcome || self.is_lost_connection())
     }
 
     /// Makes the error non-retriable regardless of its code, because retrying is known not to help.
@@ -204,7 +204,7 @@ impl Error {
 
     /// Replaces the advice at the end of the message, for a caller that knows better what to do.
     #[must_use]
-    pub(crate) fn with_advice(mut self, advice: &str) -> Self {
+    pub fn with_advice(mut self, advice: &str) -> Self {
         self.message = Arc::new(self.message.with_advice(advice));
         self
     }
@@ -327,6 +327,12 @@ impl Error {
 
     pub(crate) fn invalid(message: impl Into<Arc<str>>) -> Self {
         Self::new(ErrorKind::InvalidArgument, message)
+    }
+}
+
+impl From<tidelog_api::v1::Error> for Error {
+    fn from(error: tidelog_api::v1::Error) -> Self {
+        Refusal::from(error).into()
     }
 }
 

@@ -26,7 +26,7 @@
 //!
 //! Start with a [`Client`], which holds the cluster's metadata and the connections. It creates:
 //!
-//! - [`Admin`]: manages topics, groups, queues, exchanges, offsets, schemas and the cluster
+//! - [`Admin`]: manages topics, groups, queues and offsets, and makes [any other call](Admin::call)
 //! - [`Consumer`]: reads records, as a member of a group ([`Client::group`]) or from manually
 //!   assigned partitions ([`Client::consumer`])
 //! - [`Producer`]: sends records and returns acknowledgements

@@ -29,7 +29,13 @@ pub(crate) async fn run(tokens: Arc<Tokens>, connections: Arc<Connections>) {
 /// Any call shows the token. This one needs no right.
 async fn show(channel: Channel) {
     for _ in 0..MAX_ATTEMPTS {
-        match wire::security::rights(channel.clone(), None, None, TIMEOUT).await {
+        match wire::unary(
+            channel.clone(),
+            tidelog_api::v1::RightsRequest::default(),
+            TIMEOUT,
+        )
+        .await
+        {
             // A connection that has broken has no streams left.
             Err(error) if error.is_retriable() && error.is_outcome_unknown() => {
                 tokio::time::sleep(RETRY_PAUSE).await;

@@ -3,7 +3,8 @@
 use futures::future::join_all;
 use serde::Serialize;
 use tidelog_client::Admin;
-use tidelog_client::admin::{HistoryQuery, LoadHistory};
+use tidelog_client::admin::v1::{DescribeHistoryRequest, DescribeHistoryResponse};
+use tidelog_client::admin::{Route, v1};
 
 use crate::snapshot::{BROKER_TIMEOUT, Snapshot};
 
@@ -11,7 +12,7 @@ use crate::snapshot::{BROKER_TIMEOUT, Snapshot};
 const VALUES_PER_POINT: usize = 6;
 
 /// The histories of the brokers that answered.
-pub(crate) struct Histories(Vec<LoadHistory>);
+pub(crate) struct Histories(Vec<DescribeHistoryResponse>);
 
 /// Values at equal distances, oldest first.
 #[derive(Debug, PartialEq, Serialize)]
@@ -23,7 +24,7 @@ pub(crate) struct Series {
 }
 
 impl Histories {
-    pub(crate) async fn fetch(admin: &Admin, snapshot: &Snapshot, query: HistoryQuery) -> Self {
+    pub(crate) async fn fetch(admin: &Admin, snapshot: &Snapshot, query: DescribeHistoryRequest) -> Self {
         Self::of_brokers(admin, snapshot, None, query).await
     }
 
@@ -32,7 +33,7 @@ impl Histories {
         admin: &Admin,
         snapshot: &Snapshot,
         only: Option<u32>,
-        query: HistoryQuery,
+        query: DescribeHistoryRequest,
     ) -> Self {
         let admin = admin.clone().timeout(BROKER_TIMEOUT);
         let brokers = snapshot
@@ -45,7 +46,7 @@ impl Histories {
         let asking = responsive.map(|broker| {
             tokio::time::timeout(
                 BROKER_TIMEOUT,
-                admin.describe_history(&broker.address, query.clone()),
+                admin.call(Route::Broker(&broker.address), query.clone()),
             )
         });
         Self(
@@ -61,28 +62,25 @@ impl Histories {
 
     /// Returns the lag of one group, or the backlog of one queue.
     pub(crate) async fn lag(admin: &Admin, snapshot: &Snapshot, name: String, day: bool) -> Series {
-        let query = HistoryQuery {
+        let query = DescribeHistoryRequest {
             day,
             topics: Vec::new(),
             groups: vec![name],
         };
         let all = Self::fetch(admin, snapshot, query).await;
-        let lengths: Vec<_> = all.0.iter().map(|history| history.length).collect();
+        let lengths: Vec<_> = all.0.iter().map(|history| history.length as usize).collect();
         all.sum(|history| history.groups.first())
             .measured(&lengths, snapshot.cluster.brokers.len())
     }
 
     /// Returns the sum of one series over the brokers.
-    pub(crate) fn sum(&self, pick: impl Fn(&LoadHistory) -> Option<&Vec<f32>>) -> Series {
-        let step_ms = self
-            .0
-            .first()
-            .map_or(30_000, |first| first.step.as_millis().max(1) as i64);
+    pub(crate) fn sum(&self, pick: impl Fn(&DescribeHistoryResponse) -> Option<&v1::Series>) -> Series {
+        let step_ms = self.0.first().map_or(30_000, |first| first.step_ms.max(1).into());
         let parts = self.0.iter().map(|history| {
             (
                 history.last_ms,
-                history.length,
-                pick(history).map_or(&[][..], Vec::as_slice),
+                history.length as usize,
+                pick(history).map_or(&[][..], |series| &series.values),
             )
         });
         sum(step_ms, &parts.collect::<Vec<_>>())

@@ -11,12 +11,12 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use futures::future::{BoxFuture, Shared};
 use parking_lot::Mutex;
-use tidelog_client::admin::{
-    ExchangeDescription, Mirror, PartitionTiers, Policy, QueueOverview, TopicDescription,
-};
+use tidelog_client::admin::v1::Mirror;
+use tidelog_client::admin::{ExchangeDescription, PartitionTiers, Policy, QueueOverview, TopicDescription};
 use tidelog_client::client::ClientBuilder;
 use tidelog_client::{Admin, Client, ErrorCode};
 use tidelog_fair::Party;
+use tidelog_toolkit::admin::AdminExt as _;
 use tidelog_toolkit::moves::Survey;
 use tidelog_toolkit::schemas::Decoder;
 use tidelog_toolkit::verdict::{HealthFinding, transactions};
@@ -249,7 +249,7 @@ impl Session {
             return Arc::default();
         }
         let admin = self.admin();
-        let make = |_| async { admin.list_mirrors(None).await.map(|(all, _)| all) };
+        let make = |_| async { admin.tools().list_mirrors(None).await.map(|(all, _)| all) };
         self.mirrors.get(make).await.unwrap_or_default()
     }
 

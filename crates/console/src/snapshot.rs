@@ -6,12 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use tidelog_client::admin::v1::{DescribeLoadResponse, GroupLoad};
 use tidelog_client::admin::{
-    BrokerDescription, BrokerLoad, BrokerReport, ClusterDescription, GroupLoad, TopicListing,
-    UnavailablePartition,
+    BrokerDescription, BrokerReport, ClusterDescription, TopicListing, UnavailablePartition,
 };
 use tidelog_client::{Admin, Result};
 use tidelog_toolkit::FindingKind;
+use tidelog_toolkit::admin::{AdminExt as _, unknown_partitions};
 use tidelog_toolkit::lag;
 use tidelog_toolkit::verdict::listeners::{self, Listeners};
 use tidelog_toolkit::verdict::{self, Figures, HealthFinding, Severity, groups, unavailable};
@@ -109,7 +110,7 @@ impl Snapshot {
         Ok(snapshot)
     }
 
-    fn add(&mut self, load: BrokerLoad) {
+    fn add(&mut self, load: DescribeLoadResponse) {
         self.may_describe_cluster |= load.may_describe_cluster;
         self.down_since_ms.extend(load.down_since_ms);
         for topic in load.topics {
@@ -121,11 +122,11 @@ impl Snapshot {
             .groups
             .iter()
             .flat_map(|group| &group.topics)
-            .filter(|topic| topic.lag > 0 || topic.progress.unknown_partitions > 0)
+            .filter(|topic| topic.lag > 0 || unknown_partitions(topic) > 0)
         {
             let figures = self.loads.entry(topic.topic.clone()).or_default();
             figures.lag = topic.lag.max(figures.lag);
-            figures.has_unknown_lag |= topic.progress.unknown_partitions > 0;
+            figures.has_unknown_lag |= unknown_partitions(topic) > 0;
         }
         self.groups.extend(load.groups);
     }
@@ -147,7 +148,7 @@ impl Snapshot {
     ) -> impl Iterator<Item = (&'a GroupLoad, Option<u64>)> {
         self.groups.iter().filter_map(move |group| {
             let read = group.topics.iter().find(|read| read.topic == topic)?;
-            Some((group, lag::known(read.lag, read.progress.unknown_partitions > 0)))
+            Some((group, lag::known(read.lag, unknown_partitions(read) > 0)))
         })
     }
 
@@ -168,10 +169,14 @@ impl Snapshot {
     }
 }
 
-async fn ask(admin: &Admin, broker: &BrokerDescription) -> Option<(BrokerLoad, Option<BrokerReport>)> {
+async fn ask(
+    admin: &Admin,
+    broker: &BrokerDescription,
+) -> Option<(DescribeLoadResponse, Option<BrokerReport>)> {
     let admin = admin.clone().timeout(BROKER_TIMEOUT);
     let asking = async {
         let load = admin
+            .tools()
             .describe_load(&broker.address)
             .await
             .ok()

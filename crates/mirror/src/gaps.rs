@@ -6,7 +6,10 @@ use std::ops::Range;
 
 use anyhow::Result;
 use tidelog_client::Admin;
-use tidelog_client::admin::{Mirror, MirrorChange};
+use tidelog_client::admin::v1;
+use tidelog_client::admin::v1::Mirror;
+use tidelog_client::admin::v1::alter_mirror_request::Edit;
+use tidelog_toolkit::admin::{AdminExt as _, id_bytes};
 use tidelog_types::{TopicName, TopicPartition};
 use tokio::time::Instant;
 
@@ -45,7 +48,16 @@ pub(crate) async fn settle(shared: &Shared) -> Result<()> {
         let count = gaps.iter().map(|(.., lost)| lost).sum();
         if count > 0 && !is_refused {
             admin
-                .alter_mirror(name, *epoch, &MirrorChange::Skip(id, count))
+                .tools()
+                .alter_mirror(
+                    name,
+                    *epoch,
+                    Edit::Skip(v1::MirrorTopic {
+                        topic_id: id_bytes(id),
+                        skipped: count,
+                        ..Default::default()
+                    }),
+                )
                 .await?;
         }
         for (partition, gap, _) in &gaps {

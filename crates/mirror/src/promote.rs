@@ -6,8 +6,11 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail, ensure};
 use bytes::Bytes;
 use regex::Regex;
-use tidelog_client::admin::{Mirror, MirrorChange, MirrorTopic, PartitionCopy};
+use tidelog_client::admin::v1::Mirror;
+use tidelog_client::admin::v1::alter_mirror_request::Edit;
+use tidelog_client::admin::{PartitionCopy, v1};
 use tidelog_client::{Admin, OffsetAt};
+use tidelog_toolkit::admin::{AdminExt as _, MirrorExt as _, MirrorTopic, id_bytes};
 use tidelog_types::{PartitionIndex, Printable, TopicId, TopicPartition};
 use tokio::time::{Instant, sleep};
 
@@ -18,7 +21,7 @@ const POLL: Duration = Duration::from_millis(250);
 const PATIENCE: Duration = Duration::from_secs(30);
 
 async fn find(admin: &Admin, name: &str, topics_of: Option<&str>) -> Result<(Mirror, Vec<MirrorTopic>)> {
-    let (all, topics) = admin.list_mirrors(topics_of).await?;
+    let (all, topics) = admin.tools().list_mirrors(topics_of).await?;
     let mirror = all.into_iter().find(|mirror| mirror.name == name);
     Ok((
         mirror.with_context(|| format!("mirror {name} does not exist; see `tidelog mirror status`"))?,
@@ -38,8 +41,9 @@ pub async fn choose(admin: &Admin, name: &str, pattern: &Regex) -> Result<(Mirro
 }
 
 async fn watch(admin: &Admin, name: &str, topics: &[MirrorTopic]) -> Result<u64> {
-    let change = MirrorChange::Watch(topics.iter().map(|topic| topic.topic_id).collect());
-    Ok(admin.alter_mirror(name, 0, &change).await?.watch_number)
+    let topic_ids = topics.iter().map(|topic| id_bytes(topic.topic_id)).collect();
+    let change = Edit::Watch(v1::MirrorWatch { topic_ids, number: 0 });
+    Ok(admin.tools().alter_mirror(name, 0, change).await?.watch().number)
 }
 
 fn partitions(topic: &MirrorTopic) -> impl Iterator<Item = TopicPartition> {
@@ -50,7 +54,7 @@ fn partitions(topic: &MirrorTopic) -> impl Iterator<Item = TopicPartition> {
 }
 
 /// Returns the ends of these copies, as they are now.
-async fn ends(admin: &Admin, name: &str, topics: &[MirrorTopic]) -> Result<Vec<(TopicId, Vec<u64>)>> {
+async fn ends(admin: &Admin, name: &str, topics: &[MirrorTopic]) -> Result<Vec<v1::MirrorTopic>> {
     let (_, mut now) = find(admin, name, Some(name)).await?;
     let wanted: BTreeSet<_> = topics.iter().map(|topic| topic.topic_id).collect();
     now.retain(|topic| wanted.contains(&topic.topic_id));
@@ -63,7 +67,11 @@ async fn ends(admin: &Admin, name: &str, topics: &[MirrorTopic]) -> Result<Vec<(
     let own = |topic| partitions(topic).map(|one| all.get(&one).map_or(0, |end| end.offset));
     Ok(now
         .iter()
-        .map(|topic| (topic.topic_id, own(topic).collect()))
+        .map(|topic| v1::MirrorTopic {
+            topic_id: id_bytes(topic.topic_id),
+            promoted_ends: own(topic).collect(),
+            ..Default::default()
+        })
         .collect())
 }
 
@@ -83,7 +91,7 @@ pub async fn check_readers(
             .is_none_or(|policy| policy.contains("delete"));
         let kept_ms = configs.get("retention.ms").and_then(|ms| ms.parse::<u64>().ok());
         // A record's age counts from its copy.
-        if let Some(ms) = kept_ms.filter(|ms| expires && Duration::from_millis(*ms) < mirror.age) {
+        if let Some(ms) = kept_ms.filter(|ms| expires && *ms < mirror.age_ms) {
             let young = OffsetAt::Timestamp(now_ms.saturating_sub_unsigned(ms));
             queries.extend(partitions(topic).map(|one| (one, young)));
         }
@@ -124,7 +132,7 @@ pub async fn promote(
     let number = watch(admin, name, topics).await?;
     loop {
         let (mirror, _) = find(admin, name, None).await?;
-        let (report, watch_number) = (mirror.report.clone(), mirror.watch_number);
+        let (report, watch_number) = (mirror.report().clone(), mirror.watch().number);
         if !mirror.is_running() {
             bail!(
                 "nothing was promoted, because mirror {name} is not running; start it, or use --source-is-lost"
@@ -136,12 +144,18 @@ pub async fn promote(
             }
             Some(reason) if watch_number == number => show(&reason),
             _ => {
-                let change = MirrorChange::Promote {
+                let change = Edit::Promote(v1::MirrorPromotion {
                     watch_number: number,
-                    is_forced: false,
-                    ends: ends(admin, name, topics).await?,
-                };
-                return Ok(admin.alter_mirror(name, 0, &change).await?.report.problems);
+                    forced: false,
+                    topics: ends(admin, name, topics).await?,
+                });
+                return Ok(admin
+                    .tools()
+                    .alter_mirror(name, 0, change)
+                    .await?
+                    .report
+                    .unwrap_or_default()
+                    .problems);
             }
         }
         sleep(POLL).await;
@@ -157,7 +171,8 @@ pub async fn promote_without_source(
     skip: u64,
 ) -> Result<()> {
     let mirror = admin
-        .alter_mirror(&old.name, 0, &MirrorChange::Begin(old.source_cluster_id.clone()))
+        .tools()
+        .alter_mirror(&old.name, 0, Edit::Begin(old.source_cluster_id.clone()))
         .await?;
     let all = topics
         .iter()
@@ -168,7 +183,7 @@ pub async fn promote_without_source(
         let copies = open.iter().map(|(partition, (topic_id, end))| {
             let fillers = end.map_or_else(Bytes::new, |end| {
                 let mut gap = Stretch::at(end);
-                gap.fill(end + skip + old.report.lag);
+                gap.fill(end + skip + old.report().lag);
                 gap.into_bytes()
             });
             PartitionCopy::new(partition.clone(), *topic_id, fillers, 0)
@@ -185,11 +200,11 @@ pub async fn promote_without_source(
         }
         sleep(POLL).await;
     }
-    let change = MirrorChange::Promote {
+    let change = Edit::Promote(v1::MirrorPromotion {
         watch_number: watch(admin, &old.name, topics).await?,
-        is_forced: true,
+        forced: true,
         // The source may have other records below the copy's end.
-        ends: Vec::new(),
-    };
-    Ok(admin.alter_mirror(&old.name, 0, &change).await.map(drop)?)
+        topics: Vec::new(),
+    });
+    Ok(admin.tools().alter_mirror(&old.name, 0, change).await.map(drop)?)
 }

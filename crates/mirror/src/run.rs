@@ -10,8 +10,10 @@ use anyhow::{Context as _, Result, bail, ensure};
 use futures::{StreamExt as _, stream};
 use parking_lot::Mutex;
 use tidelog_client::Admin;
-use tidelog_client::admin::{Mirror, MirrorChange, MirrorReport};
+use tidelog_client::admin::v1::alter_mirror_request::Edit;
+use tidelog_client::admin::v1::{Mirror, MirrorReport};
 use tidelog_client::consumer::OffsetAndMetadata;
+use tidelog_toolkit::admin::{AdminExt as _, MirrorExt as _, id_bytes};
 use tidelog_types::{ErrorCode, Printable, TopicName, TopicPartition};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, interval, sleep};
@@ -79,18 +81,18 @@ pub async fn run(
     options: RunOptions,
     observer: &impl Observer,
 ) -> Result<Infallible> {
-    let (all, _) = admin.list_mirrors(None).await?;
+    let (all, _) = admin.tools().list_mirrors(None).await?;
     let had_schemas =
-        |old: &Mirror| old.name == options.name && old.topic_count > 0 && old.report.copies_schemas;
+        |old: &Mirror| old.name == options.name && old.topic_count > 0 && old.report().copies_schemas;
     ensure!(
         options.has_schemas || options.drops_schemas || !all.iter().any(had_schemas),
         "mirror {} has copied schemas so far, and new records would lack theirs; give --from-registry again, or \
          --without-registry",
         options.name
     );
-    let begin = MirrorChange::Begin(source.metadata().await?.cluster_id);
+    let begin = Edit::Begin(source.metadata().await?.cluster_id);
     let shared = Arc::new(Shared {
-        mirror: admin.alter_mirror(&options.name, 0, &begin).await?,
+        mirror: admin.tools().alter_mirror(&options.name, 0, begin).await?,
         admin,
         board: Mutex::default(),
         accepts_gaps: options.accepts_gaps,
@@ -158,7 +160,7 @@ impl Driver<'_> {
                 .map(|error| format!("a gap cannot be counted: {error:#}"));
             self.store_round().await;
             let unsettled = self.unsettled(&mirror);
-            self.status.lock().watch = (mirror.watch_number, unsettled);
+            self.status.lock().watch = (mirror.watch().number, unsettled);
             if let Some(Err(error)) = self.tasks.try_join_next()
                 && error.is_panic()
             {
@@ -169,17 +171,17 @@ impl Driver<'_> {
     }
 
     fn is_hurried(&self, mirror: &Mirror) -> bool {
-        !mirror.watched.is_empty() && self.hurried.is_some_and(|until| Instant::now() < until)
+        !mirror.watch().topic_ids.is_empty() && self.hurried.is_some_and(|until| Instant::now() < until)
     }
 
     async fn begin_round(&mut self, mirror: &mut Mirror, observer: &impl Observer) -> Result<()> {
-        let (all, _) = self.shared.admin.list_mirrors(None).await?;
-        let known = mirror.watch_number;
+        let (all, _) = self.shared.admin.tools().list_mirrors(None).await?;
+        let known = mirror.watch().number;
         *mirror = all
             .into_iter()
             .find(|one| one.name == mirror.name)
             .context("Tidelog no longer has this mirror")?;
-        if mirror.watch_number != known {
+        if mirror.watch().number != known {
             self.hurried = Some(Instant::now() + HURRY);
             self.rounds.doubt_offsets();
         }
@@ -328,7 +330,7 @@ impl Driver<'_> {
         let (board, status) = (self.shared.board.lock(), self.status.lock());
         let mut watched = board
             .iter()
-            .filter(|(_, own)| mirror.watched.contains(&own.topic_id));
+            .filter(|(_, own)| mirror.watch().topic_ids.contains(&id_bytes(own.topic_id)));
         if let Some((_, failure)) = &status.failure {
             return Some(failure.clone());
         }
@@ -344,13 +346,13 @@ impl Driver<'_> {
         {
             return Some(format!("{partition}: {problem}"));
         }
-        if !self.rounds.stands_still(mirror.watch_number) || watched.any(|(_, own)| own.copied > own.end) {
+        if !self.rounds.stands_still(mirror.watch().number) || watched.any(|(_, own)| own.copied > own.end) {
             return Some(
                 "the topics have not stood still at the source for three rounds; stop their producers"
                     .to_owned(),
             );
         }
-        if self.rounds.is_settled(mirror.watch_number) {
+        if self.rounds.is_settled(mirror.watch().number) {
             return None;
         }
         let laggard = self
@@ -372,15 +374,15 @@ async fn report(shared: &Shared, status: &Mutex<Status>, observer: &impl Observe
         let (seconds, old) = (last.0.elapsed().as_secs_f64(), &last.1);
         let is_news = (report.watch_number, &report.unsettled, count)
             != (old.watch_number, &old.unsettled, last.2)
-            || report.round_age.is_some() != old.round_age.is_some();
+            || report.round_age_ms.is_some() != old.round_age_ms.is_some();
         if !is_news && seconds < ROUND.as_secs_f64() {
             continue;
         }
         report.gain = (old.lag.saturating_sub(report.lag) as f64 / seconds) as u64;
         report.bytes_per_second = (shared.fetched_bytes.swap(0, Ordering::Relaxed) as f64 / seconds) as u64;
-        let (Mirror { name, epoch, .. }, change) = (&shared.mirror, MirrorChange::Report(report.clone()));
+        let (Mirror { name, epoch, .. }, change) = (&shared.mirror, Edit::Report(report.clone()));
         last = (Instant::now(), report.clone(), count);
-        match shared.admin.alter_mirror(name, *epoch, &change).await {
+        match shared.admin.tools().alter_mirror(name, *epoch, change).await {
             Err(error) if error.code() == Some(ErrorCode::ProducerFenced) => return Err(error.into()),
             Err(error) => report
                 .problems
@@ -434,7 +436,7 @@ fn describe(shared: &Shared, status: &Status) -> (MirrorReport, usize) {
         .take(MAX_PROBLEMS)
         .collect();
     report.copies_schemas = status.has_schemas;
-    report.round_age = status.stored.map(|at| at.elapsed());
+    report.round_age_ms = status.stored.map(|at| at.elapsed().as_millis() as u64);
     (report.watch_number, report.unsettled) = status.watch.clone();
     (report, board.len())
 }

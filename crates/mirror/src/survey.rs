@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow, ensure};
 use futures::{StreamExt as _, stream};
-use tidelog_client::admin::{Mirror, MirrorTopic};
+use tidelog_client::admin::v1::Mirror;
+use tidelog_toolkit::admin::{AdminExt as _, MirrorExt as _, MirrorTopic, id_bytes};
 use tidelog_types::{PartitionIndex, Printable, TopicId, TopicName, TopicPartition, plural};
 use tokio::time::Instant;
 
@@ -46,7 +47,13 @@ impl Survey {
     pub(crate) fn new(source: Source, shared: Arc<Shared>, selection: Selection) -> Self {
         let (now, age) = (
             Instant::now(),
-            shared.mirror.report.round_age.unwrap_or(shared.mirror.age),
+            Duration::from_millis(
+                shared
+                    .mirror
+                    .report()
+                    .round_age_ms
+                    .unwrap_or(shared.mirror.age_ms),
+            ),
         );
         Self {
             source,
@@ -138,14 +145,14 @@ impl Survey {
         let watched = |topic: &TopicName| {
             copies
                 .get(topic)
-                .is_some_and(|copy| mirror.watched.contains(&copy.topic_id))
+                .is_some_and(|copy| mirror.watch().topic_ids.contains(&id_bytes(copy.topic_id)))
         };
         let own = round
             .ends
             .iter()
             .filter(|(partition, _)| watched(&partition.topic));
         round.watch = (
-            mirror.watch_number,
+            mirror.watch().number,
             own.map(|(partition, end)| (partition.clone(), *end)).collect(),
         );
         let ends = round.ends.clone();
@@ -178,6 +185,7 @@ impl Survey {
         let (_, all) = self
             .shared
             .admin
+            .tools()
             .list_mirrors(Some(&self.shared.mirror.name))
             .await?;
         Ok(all.into_iter().map(|copy| (copy.name.clone(), copy)).collect())
@@ -194,7 +202,7 @@ impl Survey {
         // After a complete round, an empty copy shows that the source began at offset 0.
         let known = copies
             .values()
-            .filter(|_| self.shared.mirror.report.round_age.is_some());
+            .filter(|_| self.shared.mirror.report().round_age_ms.is_some());
         self.inherited
             .get_or_insert_with(|| known.map(|copy| (copy.topic_id, copy.partitions)).collect());
         self.released.extend(

@@ -5,8 +5,11 @@ use std::str::FromStr;
 
 use anyhow::{Result, bail};
 use regex::Regex;
-use tidelog_client::admin::{Mirror, MirrorChange, MirrorTopic};
+use tidelog_client::admin::v1;
+use tidelog_client::admin::v1::Mirror;
+use tidelog_client::admin::v1::alter_mirror_request::Edit;
 use tidelog_client::{Admin, NewTopic};
+use tidelog_toolkit::admin::{AdminExt as _, MirrorTopic, id_bytes};
 use tidelog_types::setting::topic::{RETENTION_MS, SETTINGS};
 use tidelog_types::{ErrorCode, TopicName};
 
@@ -150,16 +153,20 @@ pub(crate) async fn follow(
 ) -> Result<bool> {
     let alter = async |change| {
         admin
-            .alter_mirror(&mirror.name, mirror.epoch, &change)
+            .tools()
+            .alter_mirror(&mirror.name, mirror.epoch, change)
             .await
             .map(|_| true)
     };
     let Some(copy) = copy else {
         let Some(configs) = configs else { return Ok(false) };
-        return match alter(MirrorChange::CreateTopic(
-            new_topic(name, source, configs),
-            source.id,
-        ))
+        return match alter(Edit::CreateTopic(v1::MirrorTopic {
+            name: name.to_string(),
+            source_topic_id: id_bytes(source.id),
+            partitions: (source.leaders.len() as u32).max(1),
+            configs: configs.clone(),
+            ..Default::default()
+        }))
         .await
         {
             Err(error) if error.code() == Some(ErrorCode::TopicAlreadyExists) => bail!(
@@ -175,7 +182,12 @@ pub(crate) async fn follow(
         );
     }
     let count = source.leaders.len() as u32;
-    let has_grown = count > copy.partitions && alter(MirrorChange::Grow(copy.topic_id, count)).await?;
+    let grown = v1::MirrorTopic {
+        topic_id: id_bytes(copy.topic_id),
+        partitions: count,
+        ..Default::default()
+    };
+    let has_grown = count > copy.partitions && alter(Edit::Grow(grown)).await?;
     if let Some(configs) = configs {
         let own = admin.describe_topic(name.as_str()).await?.configs;
         let mut others = configs.clone();
@@ -183,11 +195,14 @@ pub(crate) async fn follow(
             let retention = others.entry(RETENTION_MS.to_owned());
             retention.or_insert_with(|| default_retention().to_owned());
         }
-        let others: Vec<_> = (others.into_iter())
-            .filter(|(key, value)| own.get(key) != Some(value))
-            .collect();
+        others.retain(|key, value| own.get(key) != Some(value));
         if !others.is_empty() {
-            alter(MirrorChange::Configure(copy.topic_id, others)).await?;
+            alter(Edit::Configure(v1::MirrorTopic {
+                topic_id: id_bytes(copy.topic_id),
+                configs: others,
+                ..Default::default()
+            }))
+            .await?;
         }
     }
     Ok(has_grown)

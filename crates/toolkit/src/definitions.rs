@@ -117,7 +117,7 @@ impl Definitions {
     fn add_queues(&mut self, topology: &Topology) {
         for queue in &topology.queues {
             let entry = topology.names.queue(queue);
-            if queue.are_configs_hidden {
+            if queue.configs_hidden {
                 self.omitted.push(format!(
                     "the queue {:?} is left out, because its arguments need the right describe-configs",
                     queue.name

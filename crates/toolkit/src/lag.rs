@@ -4,11 +4,13 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
+use crate::admin::{progress_of, unknown_partitions};
 use futures::StreamExt;
 use serde::Serialize;
-use tidelog_client::admin::{GroupLoad, PartitionOffset, SkipCounts, TopicLag, WholeGroup};
+use tidelog_client::admin::v1::{GroupLoad, TopicLag};
+use tidelog_client::admin::{PartitionOffset, WholeGroup};
 use tidelog_client::{Admin, OffsetAt, TopicPartition};
-use tidelog_types::GroupLag;
+use tidelog_types::{GroupLag, SkipCounts};
 
 /// Timeout for looking up one partition.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -127,10 +129,7 @@ pub fn lag_of(group: &GroupLoad) -> u64 {
 
 /// Like [`lag_of`], but `None` in place of a 0 that leaves partitions out.
 pub fn known_lag_of(group: &GroupLoad) -> Option<u64> {
-    let is_whole = group
-        .topics
-        .iter()
-        .all(|topic| topic.progress.unknown_partitions == 0);
+    let is_whole = group.topics.iter().all(|topic| unknown_partitions(topic) == 0);
     known(lag_of(group), !is_whole)
 }
 
@@ -161,7 +160,8 @@ pub struct TopicFigures {
 
 impl From<&TopicLag> for TopicFigures {
     fn from(topic: &TopicLag) -> Self {
-        let (progress, oldest) = (&topic.progress, topic.progress.oldest.as_ref());
+        let progress = progress_of(topic);
+        let oldest = progress.oldest.as_ref();
         Self {
             topic: topic.topic.clone(),
             oldest_appended: oldest.map(|oldest| oldest.appended_ms),

@@ -1,6 +1,7 @@
 //! The syntax and the rules that the command line and the console share, so that both take the same
 //! words and give the same answers.
 //!
+//! - [`admin`]: operators' calls and procedures, on top of the client's `Admin::call`
 //! - [`moment`], [`position`]: points in time, and places in a partition
 //! - [`record_output`], [`record_input`]: a record as JSON
 //! - [`amqp`]: the AMQP message in a record
@@ -17,6 +18,7 @@
 //! - [`units`]: durations, and sizes in configs
 //! - [`suggest`]: finds the name that was probably meant
 
+pub mod admin;
 pub mod amqp;
 pub mod definitions;
 pub mod exchanges;

@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use crate::admin::AdminExt as _;
 use futures::StreamExt as _;
 use serde::Serialize;
-use tidelog_client::admin::{BrokerPlacements, ClusterDescription, CopyState, PartitionMove, Placement};
+use tidelog_client::admin::ClusterDescription;
+use tidelog_client::admin::v1::{CopyState, ListPlacementsResponse, PartitionMove, Placement};
 use tidelog_client::{Admin, Error, ErrorCode, ErrorKind};
 use tidelog_types::sickness::Stage;
 
@@ -18,7 +20,7 @@ const MAX_CONCURRENT_REQUESTS: usize = 16;
 pub struct Survey {
     pub cluster: ClusterDescription,
     /// The view of the broker with the newest metadata.
-    pub newest: BrokerPlacements,
+    pub newest: ListPlacementsResponse,
     /// The broker that is severely sick. It joins no ISR, so no move to it can end.
     pub sick: Option<u32>,
     /// By topic, partition and broker.
@@ -32,7 +34,7 @@ struct ReplicaFigures {
     size_bytes: u64,
     /// The part that a move copies: a tiered partition's tail, or else everything.
     copy_bytes: u64,
-    copy: Option<CopyState>,
+    copy: CopyState,
 }
 
 /// A replica on its way, or a move that has nothing to copy.
@@ -86,7 +88,7 @@ impl Survey {
             .iter()
             .filter(|broker| broker.alive && !broker.address.is_empty());
         let calls: Vec<_> = brokers
-            .map(|broker| quick.list_placements(&broker.address, moving_only))
+            .map(|broker| quick.tools().list_placements(&broker.address, moving_only))
             .collect();
         let results: Vec<_> = futures::stream::iter(calls)
             .buffered(MAX_CONCURRENT_REQUESTS)
@@ -112,7 +114,7 @@ impl Survey {
         (mark.stage == Stage::Severe).then_some(sick)
     }
 
-    fn of(cluster: ClusterDescription, views: impl Iterator<Item = BrokerPlacements>) -> Option<Self> {
+    fn of(cluster: ClusterDescription, views: impl Iterator<Item = ListPlacementsResponse>) -> Option<Self> {
         let (mut replicas, mut rooms) = (BTreeMap::new(), BTreeMap::new());
         let views = views.inspect(|view| {
             let broker = view.answered_by.as_ref().map_or(0, |standing| standing.broker_id);
@@ -122,14 +124,15 @@ impl Survey {
                     ReplicaFigures {
                         size_bytes: one.size_bytes?,
                         copy_bytes: one.tail_bytes.or(one.size_bytes)?,
-                        copy: one.copy,
+                        copy: one.copy(),
                     },
                 ))
             });
             replicas.extend(own);
             rooms.insert(broker, view.room_bytes);
         });
-        let is_current = |view: &BrokerPlacements| view.answered_by.as_ref().is_some_and(|it| !it.stale);
+        let is_current =
+            |view: &ListPlacementsResponse| view.answered_by.as_ref().is_some_and(|it| !it.stale);
         let newest = views.max_by_key(|view| (view.metadata_index, is_current(view)))?;
         Some(Self {
             cluster,
@@ -235,7 +238,7 @@ impl Survey {
                     from,
                     to,
                     copied_bytes: to.and_then(|to| self.copy_at(one, to)),
-                    size_bytes: one.leader.and_then(|leader| self.copy_at(one, leader)),
+                    size_bytes: self.copy_at(one, one.leader),
                     state,
                     description,
                 }
@@ -245,7 +248,7 @@ impl Survey {
     }
 
     fn state(&self, one: &Placement, to: Option<u32>, earlier: Option<&Self>) -> (TransferState, String) {
-        let Some(leader) = one.leader else {
+        let leader @ 1.. = one.leader else {
             let down = self.cluster.brokers.iter().filter(|broker| !broker.alive);
             let down = down.map(|broker| broker.broker_id);
             let holders = down.filter(|broker| one.from.contains(broker) || one.to.contains(broker));
@@ -286,7 +289,7 @@ impl Survey {
                 // A copy that has not grown is waiting for the one before it.
                 now.1 > before.1 && now.0.saturating_sub(now.1) > before.0.saturating_sub(before.1)
             });
-        match self.replica(one, to).and_then(|own| own.copy) {
+        match self.replica(one, to).map(|own| own.copy) {
             Some(CopyState::DiskFull) => (
                 TransferState::DiskFull,
                 format!(
@@ -314,7 +317,7 @@ impl Transfer {
 /// Sends cancellations, and returns the number of moves that had not ended yet.
 pub async fn cancel_all(admin: &Admin, moves: &[PartitionMove]) -> Result<usize, Error> {
     let mut cancelled = 0;
-    for result in admin.move_partitions(moves).await? {
+    for result in admin.tools().move_partitions(moves).await? {
         match result {
             Ok(()) => cancelled += 1,
             Err(error) if error.code() == Some(ErrorCode::NoReassignmentInProgress) => {}
@@ -336,7 +339,7 @@ pub fn time_to_copy(copies: impl IntoIterator<Item = (u32, u64)>, bytes_per_seco
 
 #[cfg(test)]
 mod tests {
-    use tidelog_client::admin::BrokerStanding;
+    use tidelog_client::admin::v1::BrokerStanding;
 
     use super::*;
     use crate::verdict::tests::cluster;
@@ -347,23 +350,31 @@ mod tests {
     }
 
     fn with_tails(size: u64, copied: u64, copy: CopyState, max_tail: Option<u64>) -> Survey {
-        let view = |broker_id, size_bytes, copy| {
-            let mut one = Placement::default();
-            (one.leader, one.isr, one.from, one.to) = (Some(1), vec![1, 2], vec![1, 2], vec![3, 2]);
-            (one.moving, one.size_bytes, one.copy) = (true, Some(size_bytes), copy);
-            one.tail_bytes = max_tail.map(|tail| tail.min(size_bytes));
-            let mut view = BrokerPlacements::default();
-            (view.metadata_index, view.placements) = (9, vec![one]);
-            view.answered_by = Some(BrokerStanding {
+        let view = |broker_id, size_bytes: u64, copy: CopyState| ListPlacementsResponse {
+            metadata_index: 9,
+            placements: vec![Placement {
+                leader: 1,
+                isr: vec![1, 2],
+                from: vec![1, 2],
+                to: vec![3, 2],
+                moving: true,
+                size_bytes: Some(size_bytes),
+                tail_bytes: max_tail.map(|tail| tail.min(size_bytes)),
+                copy: copy.into(),
+                ..Placement::default()
+            }],
+            answered_by: Some(BrokerStanding {
                 broker_id,
-                since_contact: None,
-                stale: false,
-                unready_reasons: Vec::new(),
-            });
-            view
+                ..BrokerStanding::default()
+            }),
+            ..ListPlacementsResponse::default()
         };
-        let before_the_move = BrokerPlacements::default();
-        let views = [view(1, size, None), view(3, copied, Some(copy)), before_the_move];
+        let before_the_move = ListPlacementsResponse::default();
+        let views = [
+            view(1, size, CopyState::Unspecified),
+            view(3, copied, copy),
+            before_the_move,
+        ];
         Survey::of(cluster(), views.into_iter()).unwrap()
     }
 
@@ -408,7 +419,7 @@ mod tests {
             now.transfers(None)[0].description,
             "waits for broker 2 to be in sync"
         );
-        now.newest.placements[0].leader = None;
+        now.newest.placements[0].leader = 0;
         assert_eq!(state(&now), TransferState::NoLeader);
     }
 }

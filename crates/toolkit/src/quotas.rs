@@ -1,6 +1,7 @@
 //! Changes all parts of a quota at once.
 
-use tidelog_client::admin::{QuotaRate, SecurityReceipt};
+use crate::admin::{AdminExt as _, QuotaRate};
+use tidelog_client::admin::v1::AlterSecurityResponse;
 use tidelog_client::{Admin, Result};
 
 /// Sets or removes these rates, and the limit of stored bytes if `stored` is given. Removing a
@@ -10,20 +11,20 @@ pub async fn alter(
     user: &str,
     rates: &[(QuotaRate, Option<u64>)],
     stored: Option<&Option<u64>>,
-) -> Result<SecurityReceipt> {
+) -> Result<AlterSecurityResponse> {
     if let Some(&bytes) = stored
         && (bytes.is_some() || rates.is_empty() || limits_storage(admin, user).await?)
     {
-        let receipt = admin.set_storage_quota(user, bytes).await?;
+        let receipt = admin.tools().set_storage_quota(user, bytes).await?;
         if rates.is_empty() {
             return Ok(receipt);
         }
     }
-    admin.set_quota(user, rates).await
+    admin.tools().set_quota(user, rates).await
 }
 
 async fn limits_storage(admin: &Admin, user: &str) -> Result<bool> {
-    let all = admin.list_quotas().await?;
+    let all = admin.tools().list_quotas().await?;
     Ok(all
         .iter()
         .any(|quota| quota.user == user && quota.stored_bytes.is_some()))

@@ -7,6 +7,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use crate::admin::AdminExt as _;
 use futures::future::try_join_all;
 use futures::{StreamExt, TryStreamExt};
 use serde::Serialize;
@@ -123,7 +124,7 @@ async fn possible_readers(admin: &Admin, topic: &TopicName) -> Result<BTreeSet<S
         .iter()
         .filter(|broker| broker.alive && broker.leaders > 0);
     let loads = leaders.map(|broker| async move {
-        match admin.describe_load(&broker.address).await {
+        match admin.tools().describe_load(&broker.address).await {
             Ok(load) if !load.groups_loading => Ok(load.groups),
             Ok(_) => Err(format!("broker {} is still loading its groups", broker.broker_id)),
             Err(error) => Err(format!(

@@ -13,7 +13,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::Serialize;
-use tidelog_client::admin::{BrokerReport, BrokerStanding, ClusterDescription, TopicListing};
+use tidelog_client::admin::v1::BrokerStanding;
+use tidelog_client::admin::{BrokerReport, ClusterDescription, TopicListing};
 use tidelog_types::advice::{Explanation, HasAdvice};
 use tidelog_types::{Trouble, TroubleKind, plural};
 
@@ -445,7 +446,7 @@ fn sentence(text: &str) -> String {
 pub fn stale(answered_by: Option<&BrokerStanding>) -> Option<String> {
     let standing = answered_by.filter(|standing| standing.stale)?;
     let broker = standing.broker_id;
-    let since = match standing.since_contact {
+    let since = match standing.contact_ms_ago.map(Duration::from_millis) {
         Some(since) => format!("has had no contact with a metadata leader for {}", rounded(since)),
         None => "has no contact with a metadata leader".to_owned(),
     };

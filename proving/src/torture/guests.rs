@@ -5,13 +5,15 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use tidelog_client::admin::{AclOperation, AclRule, Password, SecurityReceipt};
+use tidelog_client::admin::v1::AlterSecurityResponse;
 use tidelog_client::client::ClientBuilder;
 use tidelog_client::{Admin, Client, Consumer, NewTopic, OffsetAt, Producer, Record};
 use tidelog_tests::cluster::Cluster;
 use tidelog_tests::retry::{TIMEOUT, insist};
 use tidelog_tests::secure;
 use tidelog_tls::{Authority, CERTIFICATE_FILE, Certificate, Holder, Validity};
+use tidelog_toolkit::admin::{AclRule, AdminExt as _, Password};
+use tidelog_types::AclOperation;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -83,35 +85,39 @@ impl Guests {
     async fn visit(&self, number: usize) -> Result<()> {
         let name = format!("guest-{number}");
         let rule = AclRule::allow(&name, AclOperation::All, format!("topic:{TOPIC}").parse()?);
-        insist("creating it", || self.admin.create_user(&name, Password::None)).await?;
+        insist("creating it", || {
+            self.admin.tools().create_user(&name, Password::None)
+        })
+        .await?;
         let (builder, credential) = self.credential(&name, number % 3).await?;
-        insist("allowing it", || self.admin.add_acls([rule.clone()])).await?;
+        insist("allowing it", || self.admin.tools().add_acls([rule.clone()])).await?;
         let (producer, mut consumer) = arrive(&builder).await?;
 
         let (admin, loss) = (&self.admin, number / 3 % 3);
         let (kind, receipt) = match (loss, &credential) {
             (0, _) => (
                 "rules removed",
-                insist("its loss", || admin.remove_acls([rule.clone()])).await?,
+                insist("its loss", || admin.tools().remove_acls([rule.clone()])).await?,
             ),
             (1, _) => (
                 "users deleted",
-                insist("its loss", || admin.delete_user(&name)).await?,
+                insist("its loss", || admin.tools().delete_user(&name)).await?,
             ),
             (_, Credential::Token(id)) => (
                 "tokens revoked",
-                insist("its loss", || admin.revoke_token(id)).await?,
+                insist("its loss", || admin.tools().revoke_token(id)).await?,
             ),
             (_, Credential::Certificate(shown)) => (
                 "certificates of users revoked",
                 insist("its loss", || {
-                    admin.revoke_certificate(shown.digest, shown.expires_ms)
+                    admin.tools().revoke_certificate(shown.digest, shown.expires_ms)
                 })
                 .await?,
             ),
             (_, Credential::Password) => {
-                let changed = insist("its loss", || admin.set_password(&name, Password::Random)).await?;
-                ("passwords changed", changed.map(|changed| changed.receipt))
+                let changed =
+                    insist("its loss", || admin.tools().set_password(&name, Password::Random)).await?;
+                ("passwords changed", changed)
             }
         };
         self.confirm(receipt).await?;
@@ -136,7 +142,9 @@ impl Guests {
         self.counts.add(kind);
         // The producer must not outlive its test: its records would wait for minutes.
         let _ = producer.close(Duration::ZERO).await;
-        insist("deleting it", || admin.delete_user(&name)).await.map(drop)
+        insist("deleting it", || admin.tools().delete_user(&name))
+            .await
+            .map(drop)
     }
 
     async fn credential(&self, name: &str, kind: usize) -> Result<(ClientBuilder, Credential)> {
@@ -147,19 +155,19 @@ impl Guests {
             0 => {
                 let password = format!("the password of {name}");
                 insist("its password", || {
-                    self.admin.set_password(name, Password::Chosen(&password))
+                    self.admin.tools().set_password(name, Password::Chosen(&password))
                 })
                 .await?;
                 (builder.password(name, &password), Credential::Password)
             }
             1 => {
                 let created = insist("its token", || {
-                    self.admin.create_token(name, Duration::from_hours(1), "")
+                    self.admin.tools().create_token(name, Duration::from_hours(1), "")
                 })
                 .await?;
                 let created = created.context("the user is gone")?;
                 (
-                    builder.token(created.token.expose()),
+                    builder.token(&created.secret),
                     Credential::Token(created.listing.id),
                 )
             }
@@ -177,15 +185,14 @@ impl Guests {
 
     /// Waits until every live broker has applied a change. If its receipt does not say so, that of
     /// a later change must.
-    async fn confirm(&self, mut receipt: Option<SecurityReceipt>) -> Result<()> {
+    async fn confirm(&self, mut receipt: Option<AlterSecurityResponse>) -> Result<()> {
         let end = Instant::now() + TIMEOUT;
         while receipt.is_none_or(|receipt| !receipt.lagging_brokers.is_empty()) {
             ensure!(Instant::now() < end, "the brokers do not confirm a change");
             receipt = insist("a later change", || {
-                self.admin.set_password("monitor", Password::Random)
+                self.admin.tools().set_password("monitor", Password::Random)
             })
-            .await?
-            .map(|changed| changed.receipt);
+            .await?;
         }
         Ok(())
     }

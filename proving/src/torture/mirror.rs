@@ -12,6 +12,7 @@ use tidelog_tests::cluster::Cluster;
 use tidelog_tests::program::{Program, stderr};
 use tidelog_tests::retry::TIMEOUT;
 use tidelog_tests::{kafka, secure, wait};
+use tidelog_toolkit::admin::{AdminExt as _, MirrorExt};
 use tokio::process::{Child, Command};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -95,11 +96,8 @@ impl MirrorLoad {
             .context("the writer has ended")???;
         // The faults may have kept its reports away, and a silent mirror cannot be promoted.
         wait::until("the mirror to report", TIMEOUT, async || {
-            let (all, _) = target.admin().list_mirrors(None).await?;
-            ensure!(
-                all.iter().any(tidelog_client::admin::Mirror::is_running),
-                "{all:?}"
-            );
+            let (all, _) = target.admin().tools().list_mirrors(None).await?;
+            ensure!(all.iter().any(MirrorExt::is_running), "{all:?}");
             Ok(())
         })
         .await?;

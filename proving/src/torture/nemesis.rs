@@ -17,6 +17,7 @@ use tidelog_tests::links::{ClientLinks, Direction, Links, Outage};
 use tidelog_tests::retry::insist;
 use tidelog_tests::small_disk::SmallDisk;
 use tidelog_tests::stalls::Stalls;
+use tidelog_toolkit::admin::AdminExt as _;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::BROKERS;
@@ -71,7 +72,7 @@ pub fn give_a_small_disk(cluster: &mut Cluster) -> Result<SmallDisk> {
 
 async fn close_connections(client: &Client, random: &mut StdRng) -> Result<()> {
     let admin = client.admin();
-    let lists = insist("listing connections", || admin.list_connections()).await?;
+    let lists = insist("listing connections", || admin.tools().list_connections()).await?;
     let all = lists
         .into_iter()
         .flat_map(BTreeMap::into_values)
@@ -79,7 +80,7 @@ async fn close_connections(client: &Client, random: &mut StdRng) -> Result<()> {
         .flatten();
     let ids: Vec<_> = all.filter(|_| random.random()).map(|one| one.id).collect();
     // The operator's own connections are among them, so the call may have to be repeated.
-    insist("closing connections", || admin.close_connections(&ids))
+    insist("closing connections", || admin.tools().close_connections(&ids))
         .await
         .map(drop)
 }

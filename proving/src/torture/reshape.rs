@@ -4,20 +4,21 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use tidelog_client::Client;
-use tidelog_client::admin::{BrokerPlacements, PartitionMove, Placement};
+use tidelog_client::admin::v1::{ListPlacementsResponse, Placement};
 use tidelog_tests::cluster::Broker;
 use tidelog_tests::wait;
+use tidelog_toolkit::admin::{AdminExt as _, move_to};
 
 use super::log_files::{REPLICATED, UNUSABLE, wait_replicated};
 use super::{BROKERS, TOPIC, keys};
 
 const TIMEOUT: Duration = Duration::from_mins(5);
 
-pub(super) async fn placements(client: &Client) -> Result<BrokerPlacements> {
+pub(super) async fn placements(client: &Client) -> Result<ListPlacementsResponse> {
     let cluster = client.admin().describe_cluster().await?;
     let broker = cluster.brokers.iter().find(|broker| broker.alive);
     let address = &broker.context("no broker is alive")?.address;
-    Ok(client.admin().list_placements(address, false).await?)
+    Ok(client.admin().tools().list_placements(address, false).await?)
 }
 
 fn is_loaded(one: &Placement) -> bool {
@@ -29,16 +30,20 @@ fn all_except(broker: Option<u32>) -> Vec<u32> {
 }
 
 /// Begins to move the chosen partitions to these brokers, each to at most three.
-async fn move_to(client: &Client, brokers: &[u32], is_chosen: fn(&Placement) -> bool) -> Result<()> {
+async fn move_chosen(client: &Client, brokers: &[u32], is_chosen: fn(&Placement) -> bool) -> Result<()> {
     wait::until("the moves to be accepted", TIMEOUT, async || {
         let all = placements(client).await?.placements.into_iter();
         let moves = all.filter(is_chosen).map(|one| {
             let mut replicas = brokers.to_vec();
             replicas.rotate_left(one.partition as usize % brokers.len());
             replicas.truncate(BROKERS as usize);
-            PartitionMove::to(one.topic, one.partition, replicas)
+            move_to(one.topic, one.partition, replicas)
         });
-        let results = client.admin().move_partitions(&moves.collect::<Vec<_>>()).await?;
+        let results = client
+            .admin()
+            .tools()
+            .move_partitions(&moves.collect::<Vec<_>>())
+            .await?;
         Ok(results.into_iter().collect::<Result<(), _>>()?)
     })
     .await
@@ -46,14 +51,14 @@ async fn move_to(client: &Client, brokers: &[u32], is_chosen: fn(&Placement) -> 
 
 /// Takes its replicas from a broker, and begins to copy them back.
 pub(super) async fn move_away_and_back(client: &Client, broker: u32) -> Result<()> {
-    move_to(client, &all_except(Some(broker)), is_loaded).await?;
+    move_chosen(client, &all_except(Some(broker)), is_loaded).await?;
     wait_settled(client).await?;
-    move_to(client, &all_except(None), is_loaded).await
+    move_chosen(client, &all_except(None), is_loaded).await
 }
 
 /// Spreads the load's partitions over this many brokers.
 pub(super) async fn spread_over(client: &Client, brokers: u32) -> Result<()> {
-    move_to(client, &(1..=brokers).collect::<Vec<_>>(), is_loaded).await?;
+    move_chosen(client, &(1..=brokers).collect::<Vec<_>>(), is_loaded).await?;
     wait_settled(client).await
 }
 
@@ -62,9 +67,9 @@ pub(super) async fn retire(client: &Client, broker: u32) -> Result<()> {
     wait_replicated(client).await?;
     let others = all_except(Some(broker));
     choose_voters(client, &others[..1]).await?;
-    let mark = async || Ok(client.admin().set_retiring(broker, true).await?);
+    let mark = async || Ok(client.admin().tools().set_retiring(broker, true).await?);
     wait::until("a broker to be retired", TIMEOUT, mark).await?;
-    move_to(client, &others, |_| true).await
+    move_chosen(client, &others, |_| true).await
 }
 
 /// Waits until a retired broker has exited, and is missing from the cluster.
@@ -86,12 +91,12 @@ pub(super) async fn wait_removed(broker: &mut Broker, client: &Client) -> Result
 
 /// Begins to give every broker its replicas and its vote back.
 pub(super) async fn restore(client: &Client) -> Result<()> {
-    move_to(client, &all_except(None), |_| true).await?;
+    move_chosen(client, &all_except(None), |_| true).await?;
     choose_voters(client, &all_except(None)).await
 }
 
 pub(super) async fn choose_voters(client: &Client, voters: &[u32]) -> Result<()> {
-    let set = async || Ok(client.admin().set_voters(voters).await?);
+    let set = async || Ok(client.admin().tools().set_voters(voters).await?);
     wait::until("the voters to be chosen", TIMEOUT, set).await
 }
 

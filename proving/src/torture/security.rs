@@ -9,7 +9,6 @@ use anyhow::{Context, Error, Result, anyhow, ensure};
 use rand::RngExt;
 use rand::rngs::StdRng;
 use serde_json::json;
-use tidelog_client::admin::{AclOperation, AclRule};
 use tidelog_client::{Admin, Client};
 use tidelog_tests::cluster::{Cluster, http_get_with};
 use tidelog_tests::issuer::{Condition, Issuer, VARIABLE};
@@ -18,7 +17,8 @@ use tidelog_tests::retry::{TIMEOUT, insist};
 use tidelog_tests::secure::{self, ADMIN, Mode};
 use tidelog_tests::wait;
 use tidelog_tls::{Authority, CERTIFICATE_FILE, Certificate, Holder, PREVIOUS_FILE, Validity};
-use tidelog_types::BrokerId;
+use tidelog_toolkit::admin::{AclRule, AdminExt as _};
+use tidelog_types::{AclOperation, BrokerId};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
@@ -250,8 +250,8 @@ async fn swap_rules(admin: Admin, counts: Counts, stop: CancellationToken) -> Re
     };
     let (mut old, mut new) = (rules("torture")?, rules("tor*")?);
     while stop.run_until_cancelled(tokio::time::sleep(PACE)).await.is_some() {
-        insist("adding rules", || admin.add_acls(new.clone())).await?;
-        insist("removing rules", || admin.remove_acls(old.clone())).await?;
+        insist("adding rules", || admin.tools().add_acls(new.clone())).await?;
+        insist("removing rules", || admin.tools().remove_acls(old.clone())).await?;
         (old, new) = (new, old);
         counts.add("rules of the load");
     }
@@ -308,6 +308,7 @@ impl Renewals {
             let previous = Certificate::read(&folder.join(PREVIOUS_FILE))?;
             insist("revoking a broker's certificate", || {
                 self.admin
+                    .tools()
                     .revoke_certificate(previous.digest, previous.expires_ms)
             })
             .await?;

@@ -5,11 +5,12 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use tidelog_client::Client;
-use tidelog_client::admin::Placement;
+use tidelog_client::admin::v1::Placement;
 use tidelog_tests::cluster::{Cluster, READY};
 use tidelog_tests::links::ClientLinks;
 use tidelog_tests::retry::insist;
 use tidelog_tests::wait;
+use tidelog_toolkit::admin::AdminExt as _;
 
 use super::bucket::FaultyBucket;
 use super::log_files::{REPLICATED, wait_replicated};
@@ -72,7 +73,7 @@ pub(super) async fn wait_replaced(client: &Client, lost: u32) -> Result<()> {
 pub(super) async fn remove(cluster: &mut Cluster, client: &Client) -> Result<()> {
     let admin = client.admin();
     for id in SPARES {
-        insist("retiring a spare broker", || admin.set_retiring(id, true)).await?;
+        insist("retiring a spare broker", || admin.tools().set_retiring(id, true)).await?;
     }
     reshape::restore(client).await?;
     for id in SPARES.rev() {

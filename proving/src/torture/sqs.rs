@@ -7,6 +7,7 @@ use tidelog_client::Client;
 use tidelog_tests::cluster::Cluster;
 use tidelog_tests::secure;
 use tidelog_tests::sqs::client::SqsClient;
+use tidelog_toolkit::admin::AdminExt as _;
 
 use super::security::Security;
 
@@ -28,8 +29,8 @@ pub(super) async fn connect(cluster: &Cluster, operator: &Client, security: Secu
     if security.has_logins() {
         secure::create_user(cluster, USER, &RULES)?;
         let (admin, lifetime) = (operator.admin(), Duration::from_hours(48));
-        let created = admin.create_access_key(USER, lifetime, "").await?;
-        client.log_in(&created.listing.id, created.secret.expose());
+        let created = admin.tools().create_access_key(USER, lifetime, "").await?;
+        client.log_in(&created.listing.id, &created.secret);
     }
     Ok(client)
 }

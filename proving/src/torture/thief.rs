@@ -9,7 +9,6 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use futures::future::BoxFuture;
 use hyper_util::rt::TokioIo;
-use tidelog_client::admin::{AclOperation, AclRule, Password};
 use tidelog_client::{Admin, Client};
 use tidelog_proto::v1;
 use tidelog_proto::v1::admin_client::AdminClient;
@@ -20,6 +19,8 @@ use tidelog_tests::retry::{TIMEOUT, insist};
 use tidelog_tests::secure::{self, ADMIN};
 use tidelog_tests::wait;
 use tidelog_tls::{Authority, CERTIFICATE_FILE, Certificate, ClientCerts, Holder, Stream, Validity};
+use tidelog_toolkit::admin::{AclRule, AdminExt as _, Password};
+use tidelog_types::AclOperation;
 use tokio::net::TcpStream;
 use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
@@ -79,19 +80,22 @@ impl Thief {
         } else {
             let name = format!("thief-{number}");
             let rule = AclRule::allow(&name, AclOperation::All, "cluster".parse()?);
-            insist("creating a thief", || operator.create_user(&name, Password::None)).await?;
-            insist("allowing a thief", || operator.add_acls([rule.clone()])).await?;
-            let token = insist("a thief's token", || {
-                operator.create_token(&name, TIMEOUT * 10, "")
+            insist("creating a thief", || {
+                operator.tools().create_user(&name, Password::None)
             })
             .await?;
-            let token = token.context("the thief is gone")?.token;
+            insist("allowing a thief", || operator.tools().add_acls([rule.clone()])).await?;
+            let token = insist("a thief's token", || {
+                operator.tools().create_token(&name, TIMEOUT * 10, "")
+            })
+            .await?;
+            let token = token.context("the thief is gone")?.secret;
             let loss = if turn % 3 == 1 {
                 Loss::User(name)
             } else {
                 Loss::Right(rule)
             };
-            (Login::new(address, &certs, Some(token.expose()))?, loss)
+            (Login::new(address, &certs, Some(&token))?, loss)
         };
         let connected = login.channel();
         wait::until("the thief to get in", TIMEOUT, || {
@@ -115,10 +119,13 @@ impl Thief {
         let (what, admin) = ("taking a thief's access away", &self.operator);
         match &self.loss {
             Loss::Certificate(shown) => {
-                insist(what, || admin.revoke_certificate(shown.digest, shown.expires_ms)).await
+                insist(what, || {
+                    admin.tools().revoke_certificate(shown.digest, shown.expires_ms)
+                })
+                .await
             }
-            Loss::User(name) => insist(what, || admin.delete_user(name)).await,
-            Loss::Right(rule) => insist(what, || admin.remove_acls([rule.clone()])).await,
+            Loss::User(name) => insist(what, || admin.tools().delete_user(name)).await,
+            Loss::Right(rule) => insist(what, || admin.tools().remove_acls([rule.clone()])).await,
         }
         .map(drop)
     }
@@ -142,15 +149,15 @@ impl Thief {
         // A change returns once the live brokers have applied it, and with it all earlier ones.
         let admin = &self.operator;
         insist("a later change", || {
-            admin.set_password("monitor", Password::Random)
+            admin.tools().set_password("monitor", Password::Random)
         })
         .await?;
-        let users = insist("listing users", || admin.list_users()).await?;
+        let users = insist("listing users", || admin.tools().list_users()).await?;
         let topics = insist("listing topics", || admin.list_topics(false)).await?;
         let mut names = users
             .into_iter()
             .flatten()
-            .map(|user| user.name)
+            .map(|user| user.user)
             .collect::<Vec<_>>();
         names.extend(
             topics

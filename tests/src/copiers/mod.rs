@@ -14,6 +14,7 @@ use anyhow::{Context, Error, Result, anyhow, ensure};
 use futures::future::try_join_all;
 use parking_lot::Mutex;
 use tidelog_client::{Client, NewTopic, OffsetAt, Record};
+use tidelog_toolkit::admin::AdminExt as _;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -99,7 +100,7 @@ async fn run(client: Client, libraries: Vec<Library>, stop: CancellationToken) -
     });
     let ((), counts) = tokio::try_join!(sending, try_join_all(copying))?;
     wait::until("every transaction to end (T5)", TIMEOUT, async || {
-        let open = client.admin().list_transactions(false).await?;
+        let open = client.admin().tools().list_transactions(false).await?;
         ensure!(open.is_empty(), "{open:?}");
         Ok(())
     })

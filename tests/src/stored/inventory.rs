@@ -6,6 +6,7 @@ use anyhow::{Result, ensure};
 use serde::{Deserialize, Serialize};
 use tidelog_client::admin::{PartitionIndex, TopicId};
 use tidelog_client::{Admin, ConsumedRecord, OffsetAt, TopicPartition};
+use tidelog_toolkit::admin::AdminExt as _;
 
 /// Size of one read.
 const READ_BYTES: u32 = 1 << 20;
@@ -105,25 +106,29 @@ impl Inventory {
 
 async fn security(admin: &Admin) -> Result<Vec<String>> {
     let mut facts = Vec::new();
-    for user in admin.list_users().await? {
-        facts.push(format!("user {} {:?}", user.name, user.mechanisms));
+    for user in admin.tools().list_users().await? {
+        facts.push(format!("user {} {:?}", user.user, user.mechanisms));
     }
-    for token in admin.list_tokens(None).await? {
+    for token in admin.tools().list_tokens(None).await? {
         let (id, user) = (token.id, token.user);
         facts.push(format!("token {id} {user} {} {}", token.expires_ms, token.note));
     }
-    for rule in admin.list_acls(None).await? {
+    for rule in admin.tools().list_acls(None).await? {
         facts.push(format!(
             "rule {} {} {} {} {:?}",
             rule.user, rule.operation, rule.resource, rule.deny, rule.host
         ));
     }
-    for quota in admin.list_quotas().await? {
+    for quota in admin.tools().list_quotas().await? {
         let rates = (quota.produce_bytes_per_second, quota.fetch_bytes_per_second);
         facts.push(format!("quota {} {rates:?}", quota.user));
     }
-    for revoked in admin.list_revoked_certificates().await? {
-        facts.push(format!("revoked {:?} {}", revoked.digest, revoked.expires_ms));
+    for revoked in admin.tools().list_revoked_certificates().await? {
+        facts.push(format!(
+            "revoked {:?} {}",
+            &revoked.digest[..],
+            revoked.expires_ms
+        ));
     }
     Ok(facts)
 }

@@ -9,6 +9,7 @@ use tidelog_client::admin::{NewSchema, Redrive, SchemaFilter, SchemaFormat};
 use tidelog_client::queue::{Acknowledgement, Outcome, ReceiveOptions, RecordPosition};
 use tidelog_client::transaction::TransactionalProducer;
 use tidelog_client::{Admin, Client, NewQueue, NewTopic, Record};
+use tidelog_toolkit::admin::AdminExt as _;
 
 use crate::cluster::{Cluster, READY};
 use crate::secure::ADMIN;
@@ -51,9 +52,10 @@ pub(super) async fn write(
     write_fifo_queue(&SqsClient::of(cluster)?).await?;
     write_schemas(&admin).await?;
     let key = admin
+        .tools()
         .create_access_key(ADMIN, Duration::from_hours(24), "workers")
         .await?;
-    let access_key = (key.listing.id, key.secret.expose().to_owned());
+    let access_key = (key.listing.id, key.secret);
     Ok((
         ClientSecrets { access_key, receipt },
         write_transactions(client).await?,
@@ -221,17 +223,17 @@ pub(super) async fn facts(admin: &Admin) -> Result<Vec<String>> {
             one.is_deleted, schema.id, schema.guid, schema.text
         ));
     }
-    for key in admin.list_access_keys(None).await? {
+    for key in admin.tools().list_access_keys(None).await? {
         facts.push(format!(
             "key {} {} {} {}",
             key.id, key.user, key.expires_ms, key.note
         ));
     }
-    for one in admin.list_transactions(true).await? {
-        let (id, state) = (one.transactional_id, one.state);
+    for one in admin.tools().list_transactions(true).await? {
+        let (id, state, producer) = (one.transactional_id, one.state, one.producer.unwrap_or_default());
         facts.push(format!(
             "transaction {id} {state} {} {}",
-            one.producer_id, one.producer_epoch
+            producer.producer_id, producer.producer_epoch
         ));
     }
     Ok(facts)

@@ -9,6 +9,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::json;
 use tidelog_amqp::{Content, Properties, Value};
 use tidelog_client::{Admin, Client, Consumer, NewTopic, Record};
+use tidelog_toolkit::admin::{AdminExt as _, non_empty};
 
 use super::{ClientSecrets, PASSWORD, groups};
 use crate::amqp::client::{AmqpClient, Login};
@@ -35,7 +36,7 @@ const HALF_A_DAY_MS: i64 = 12 * 60 * 60 * 1000;
 pub(super) async fn write(cluster: &Cluster, secrets: &ClientSecrets) -> Result<(Consumer, i64)> {
     let client = connect(cluster).await?;
     let hash = STANDARD.decode(IMPORTED_HASH)?;
-    client.admin().import_user(IMPORTED.0, &hash).await?;
+    client.admin().tools().import_user(IMPORTED.0, &hash).await?;
     for line in [
         "user root-vhost grace depot",
         "acl add grace all topic:depot.* group:depot.*",
@@ -196,9 +197,15 @@ async fn write_history(cluster: &Cluster, client: &Client) -> Result<i64> {
     let price = |value: &'static str| Record::to("prices").value(value).timestamp_ms(1);
     producer.send(price("right")).await?;
     wait_point(cluster)?;
-    let point = admin.list_restore_points().await?.pop().context("a point")?;
+    let point = admin
+        .tools()
+        .list_restore_points()
+        .await?
+        .pop()
+        .context("a point")?;
     producer.send(price("wrong")).await?;
     admin
+        .tools()
         .restore_topic_from_bucket("prices", "prices-old", point.time_ms, false)
         .await?;
     Ok(point.time_ms)
@@ -208,7 +215,7 @@ async fn write_history(cluster: &Cluster, client: &Client) -> Result<i64> {
 /// quota of stored bytes and classic member.
 pub(super) async fn facts(admin: &Admin) -> Result<Vec<String>> {
     let (routing, mut facts) = (admin.exchanges("/"), groups::facts(admin).await?);
-    let (mirrors, topics) = admin.list_mirrors(Some("old")).await?;
+    let (mirrors, topics) = admin.tools().list_mirrors(Some("old")).await?;
     for one in mirrors {
         let (name, source) = (one.name, one.source_cluster_id);
         facts.push(format!("mirror {name} {source} {}", one.epoch));
@@ -236,11 +243,14 @@ pub(super) async fn facts(admin: &Admin) -> Result<Vec<String>> {
         let one = listed.exchange;
         facts.push(format!("arguments {} {:?}", one.name, one.arguments));
     }
-    for one in admin.list_users().await? {
-        let (name, is_imported) = (one.name, one.has_imported_password);
-        facts.push(format!("origin {name} {is_imported} {:?}", one.root_vhost));
+    for one in admin.tools().list_users().await? {
+        let (name, is_imported) = (one.user, one.has_imported_password);
+        facts.push(format!(
+            "origin {name} {is_imported} {:?}",
+            non_empty(one.root_vhost)
+        ));
     }
-    for one in admin.list_quotas().await? {
+    for one in admin.tools().list_quotas().await? {
         facts.push(format!("stored bytes {} {:?}", one.user, one.stored_bytes));
     }
     Ok(facts)

@@ -4,9 +4,11 @@ use std::net::Ipv4Addr;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Result, ensure};
-use tidelog_client::admin::{AclOperation, AclRule, PartitionIndex, Password, QuotaRate};
+use tidelog_client::admin::PartitionIndex;
 use tidelog_client::producer::Compression;
 use tidelog_client::{Admin, Client, NewTopic, Record, TopicPartition};
+use tidelog_toolkit::admin::{AclRule, AdminExt as _, Password, QuotaRate};
+use tidelog_types::AclOperation;
 
 use super::{BROKERS, Inventory, Manifest, StoredTopic, archive, level_4, level_5, level_6, pack, topic};
 use crate::cluster::{Cluster, READY};
@@ -142,26 +144,34 @@ async fn write_level_2(client: &Client) -> Result<StoredTopic> {
 /// Stores users, rules, quotas, a revoked certificate and a token. Returns the token.
 async fn write_level_3(admin: &Admin) -> Result<String> {
     for user in [ADMIN, READER] {
-        admin.create_user(user, Password::Chosen(PASSWORD)).await?;
+        admin
+            .tools()
+            .create_user(user, Password::Chosen(PASSWORD))
+            .await?;
     }
-    admin.create_user("ada", Password::None).await?;
+    admin.tools().create_user("ada", Password::None).await?;
     let everywhere = AclRule::deny("*", AclOperation::All, "topic:*".parse()?);
     let rules = [
         AclRule::allow(READER, AclOperation::Read, "topic:orders".parse()?),
         AclRule::allow("ada", AclOperation::Read, "group:ada-*".parse()?),
         everywhere.host(Some(Ipv4Addr::new(192, 0, 2, 1).into())),
     ];
-    admin.add_acls(rules).await?;
-    admin.set_quota("*", &[(QuotaRate::Fetch, Some(1 << 30))]).await?;
+    admin.tools().add_acls(rules).await?;
     admin
+        .tools()
+        .set_quota("*", &[(QuotaRate::Fetch, Some(1 << 30))])
+        .await?;
+    admin
+        .tools()
         .set_quota("ada", &[(QuotaRate::Produce, Some(1024))])
         .await?;
     let day = Duration::from_hours(24);
-    let token = admin.create_token(READER, day, "nightly export").await?;
+    let token = admin.tools().create_token(READER, day, "nightly export").await?;
     admin
+        .tools()
         .revoke_certificate([7; 32], token.listing.expires_ms)
         .await?;
-    Ok(token.token.expose().to_owned())
+    Ok(token.secret)
 }
 
 /// Appends one batch of each codec to the first three partitions of each topic.

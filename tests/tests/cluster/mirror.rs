@@ -14,6 +14,7 @@ use tidelog_tests::steps::mirror::{Pair, produce, records, words};
 use tidelog_tests::steps::queues::{TIMEOUT, connect};
 use tidelog_tests::steps::transactions::{instance, record};
 use tidelog_tests::{amqp, schemas, wait};
+use tidelog_toolkit::admin::AdminExt as _;
 
 const CAUSE: &str = "mirror's copy";
 
@@ -258,8 +259,13 @@ async fn promotion_names_groups_that_would_miss_records() -> Result<()> {
     pair.until_shown("mirror status", "complete up to").await?;
     new.ok(&words("consume orders --group rehearsed --until-end"))?;
     wait::until("the retention's time to pass", TIMEOUT, async || {
-        let (all, _) = connect(&pair.target).await?.admin().list_mirrors(None).await?;
-        ensure!(all[0].age.as_secs() > 1, "{all:?}");
+        let (all, _) = connect(&pair.target)
+            .await?
+            .admin()
+            .tools()
+            .list_mirrors(None)
+            .await?;
+        ensure!(all[0].age_ms >= 2000, "{all:?}");
         Ok(())
     })
     .await?;

@@ -4,13 +4,13 @@ use std::path::Path;
 
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
-use tidelog_client::admin::PartitionMove;
 use tidelog_client::{Client, ErrorCode, OffsetAt, Record};
 use tidelog_tests::cluster::{Cluster, READY};
 use tidelog_tests::program::Program;
 use tidelog_tests::scenario::in_sync;
 use tidelog_tests::steps::moves::{MARK, TIMEOUT, TOPIC, fill, move_to, start, start_with};
 use tidelog_tests::wait;
+use tidelog_toolkit::admin::{self, AdminExt as _, cancellation};
 use tokio_util::sync::CancellationToken;
 
 fn transfers(tidelog: &Program) -> Result<Value> {
@@ -121,13 +121,13 @@ async fn move_is_cancelled_repeated_or_refused() -> Result<()> {
     tidelog.ok(&["cluster", "moves", "--rate", "default", "--wait"])?;
 
     let wrong = [
-        PartitionMove::to(TOPIC, 0, [1, 2, 9]),
-        PartitionMove::to(TOPIC, 0, [1, 2, 3]),
-        PartitionMove::to(TOPIC, 0, [0]),
-        PartitionMove::cancel("__consumer_offsets", 0),
-        PartitionMove::to(TOPIC, 1, [1]),
+        admin::move_to(TOPIC, 0, [1, 2, 9]),
+        admin::move_to(TOPIC, 0, [1, 2, 3]),
+        admin::move_to(TOPIC, 0, [0]),
+        cancellation("__consumer_offsets", 0),
+        admin::move_to(TOPIC, 1, [1]),
     ];
-    let results = client.admin().move_partitions(&wrong[..4]).await?;
+    let results = client.admin().tools().move_partitions(&wrong[..4]).await?;
     let codes: Vec<_> = results.into_iter().map(|result| result.err()?.code()).collect();
     let expected = [
         ErrorCode::InvalidReplicaAssignment,
@@ -138,6 +138,7 @@ async fn move_is_cancelled_repeated_or_refused() -> Result<()> {
     assert_eq!(codes, expected.map(Some));
     let error = client
         .admin()
+        .tools()
         .move_partitions(&wrong[4..])
         .await?
         .remove(0)

@@ -6,6 +6,7 @@ use tidelog_tests::cluster::http_get;
 use tidelog_tests::program::{Program, stderr};
 use tidelog_tests::steps::shape::{TIMEOUT, in_racks, reshape, run, start};
 use tidelog_tests::wait;
+use tidelog_toolkit::admin::AdminExt as _;
 
 const RESERVE: &str = "TIDELOG__BROKER__RESERVE";
 
@@ -67,7 +68,13 @@ async fn spare_broker_takes_dead_brokers_replicas_once_it_has_room() -> Result<(
         "all replicas, also of the cluster's own topics",
         TIMEOUT,
         async || {
-            for one in client.admin().list_placements(&spare, false).await?.placements {
+            for one in client
+                .admin()
+                .tools()
+                .list_placements(&spare, false)
+                .await?
+                .placements
+            {
                 ensure!(one.isr.len() == 3 && !one.moving, "{one:?}");
                 ensure!(one.topic != "orders" || one.size_bytes > Some(0), "{one:?}");
             }

@@ -6,7 +6,6 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use kafka_protocol::messages::DeleteAclsRequest;
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
-use tidelog_client::admin::{AclOperation, AclRule, Password};
 use tidelog_client::{NewTopic, Record};
 use tidelog_tests::cluster::{Cluster, READY, http_get};
 use tidelog_tests::kafka::{self, KafkaClient};
@@ -14,6 +13,8 @@ use tidelog_tests::links::start_prepared;
 use tidelog_tests::program::{Program, refused};
 use tidelog_tests::scenario::in_sync;
 use tidelog_tests::{migration, secure, wait};
+use tidelog_toolkit::admin::{AclRule, AdminExt as _, Password};
+use tidelog_types::AclOperation;
 
 const USAGE: i32 = 2;
 const NOT_ALLOWED: i32 = 6;
@@ -278,9 +279,11 @@ async fn cut_off_broker_denies_nothing_that_it_may_have_missed() -> Result<()> {
         .admin()
         .timeout(TIMEOUT);
     admin
+        .tools()
         .set_password("operator", Password::Chosen("a newer password"))
         .await?;
     admin
+        .tools()
         .add_acls([AclRule::allow("ada", AclOperation::Read, "topic:t".parse()?)])
         .await?;
 

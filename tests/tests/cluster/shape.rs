@@ -12,6 +12,7 @@ use tidelog_tests::ports;
 use tidelog_tests::program::{Program, stderr};
 use tidelog_tests::steps::shape::{TIMEOUT, in_racks, reshape, run, start};
 use tidelog_tests::wait;
+use tidelog_toolkit::admin::AdminExt as _;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
@@ -124,7 +125,13 @@ impl Clients {
 
 /// Checks that every partition, also of the cluster's own topics, has a replica in each rack.
 async fn check_racks(client: &Client, address: &str) -> Result<()> {
-    for one in client.admin().list_placements(address, false).await?.placements {
+    for one in client
+        .admin()
+        .tools()
+        .list_placements(address, false)
+        .await?
+        .placements
+    {
         let racks: BTreeSet<_> = one.to.iter().map(|id| id % 3).collect();
         ensure!(racks.len() == 3 && one.to.len() == 3, "{one:?}");
     }
@@ -219,7 +226,12 @@ async fn racks_keep_every_partition_writable_when_one_is_lost() -> Result<()> {
         cluster.broker(1).client_address(),
     );
     wait::until("all brokers in the metadata", TIMEOUT, async || {
-        let brokers = client.admin().list_placements(&first, true).await?.brokers;
+        let brokers = client
+            .admin()
+            .tools()
+            .list_placements(&first, true)
+            .await?
+            .brokers;
         ensure!(brokers.iter().filter(|broker| broker.alive).count() == 6);
         Ok(())
     })

@@ -23,6 +23,7 @@ use tidelog_tests::kafka::{self, KafkaClient};
 use tidelog_tests::program::{Program, refused, stderr};
 use tidelog_tests::steps::queues::{HOUR, Queue, TIMEOUT, within};
 use tidelog_tests::{amqp, secure, wait};
+use tidelog_toolkit::admin::AdminExt as _;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Streaming};
 
@@ -286,7 +287,10 @@ async fn failing_provider_stops_no_other_login_and_shows_in_health() -> Result<(
         .token(account)
         .connect()
         .await?;
-    assert_eq!(billing.admin().own_rights(None, None).await?.teams, [""; 0]);
+    assert_eq!(
+        billing.admin().tools().own_rights(None, None).await?.teams,
+        [""; 0]
+    );
     admin.ok(&["acl", "add", &format!("k8s:{name}"), "write", "topic:orders"])?;
     billing
         .producer()
@@ -358,6 +362,7 @@ async fn worker_waits_for_a_late_token_and_finishes_its_job() -> Result<()> {
     until_accepted(&cluster, &late).await?;
     let hurried = client.admin().timeout(Duration::from_secs(2));
     let error = hurried
+        .tools()
         .own_rights(None, None)
         .await
         .err()

@@ -5,7 +5,6 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use rustix::process::Signal;
 use serde_json::json;
-use tidelog_client::admin::{AclOperation, AclRule, Password};
 use tidelog_client::{Client, ErrorCode};
 use tidelog_proto::v1::security_change::Change;
 use tidelog_proto::v1::security_client::SecurityClient;
@@ -13,6 +12,8 @@ use tidelog_proto::v1::{AlterSecurityRequest, SecurityChange};
 use tidelog_tests::cluster::Cluster;
 use tidelog_tests::program::{Program, refused, stderr};
 use tidelog_tests::secure;
+use tidelog_toolkit::admin::{AclRule, AdminExt as _, Password, secret_of};
+use tidelog_types::AclOperation;
 
 fn words(line: &str) -> Vec<&str> {
     line.split(' ').collect()
@@ -201,17 +202,21 @@ async fn long_list_is_paged_and_every_change_is_logged() -> Result<()> {
     };
     let rules = (0..1100).map(rule).collect::<Result<Vec<_>>>()?;
     let too_many = admin
+        .tools()
         .add_acls(rules.clone())
         .await
         .err()
         .context("over 500 rules")?;
     assert_eq!(too_many.code(), Some(ErrorCode::InvalidRequest));
     for part in rules.chunks(500) {
-        admin.add_acls(part.to_vec()).await?;
+        admin.tools().add_acls(part.to_vec()).await?;
     }
-    assert_eq!(admin.list_acls(None).await?, rules);
-    admin.revoke_certificate([7; 32], i64::MAX).await?;
-    assert_eq!(admin.list_revoked_certificates().await?[0].digest, [7; 32]);
+    assert_eq!(admin.tools().list_acls(None).await?, rules);
+    admin.tools().revoke_certificate([7; 32], i64::MAX).await?;
+    assert_eq!(
+        admin.tools().list_revoked_certificates().await?[0].digest[..],
+        [7; 32]
+    );
     cluster.broker(1).stop().await?;
     let log = json!(cluster.broker(1).log_lines()?).to_string();
     assert_eq!(log.matches("add rule: allow ada read").count(), rules.len());
@@ -222,13 +227,13 @@ async fn long_list_is_paged_and_every_change_is_logged() -> Result<()> {
 async fn change_returns_when_applied_or_names_lagging_broker() -> Result<()> {
     let mut cluster = Cluster::start_without_sick_marks(3).await?;
     let admin = Client::builder(cluster.bootstrap()).connect().await?.admin();
-    let created = admin.create_user("ada", Password::Random).await?;
-    let password = created.password.as_ref().context("a password")?.expose();
+    let created = admin.tools().create_user("ada", Password::Random).await?;
+    let password = secret_of(&created).context("a password")?;
     ensure!(!format!("{created:?}").contains(password));
-    assert_eq!(created.receipt.lagging_brokers, [0; 0]);
+    assert_eq!(created.lagging_brokers, [0; 0]);
     // Successive calls go to different brokers.
     for _ in 0..6 {
-        assert_eq!(admin.list_users().await?.len(), 1);
+        assert_eq!(admin.tools().list_users().await?.len(), 1);
     }
 
     let leader = admin

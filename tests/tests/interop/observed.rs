@@ -8,13 +8,14 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
-use tidelog_client::admin::MirrorChange;
+use tidelog_client::admin::v1::MirrorTopic;
+use tidelog_client::admin::v1::alter_mirror_request::Edit;
 use tidelog_client::{NewQueue, NewTopic, OffsetReset, Record};
 use tidelog_tests::cluster::{Cluster, READY, http_get};
 use tidelog_tests::issuer::Issuer;
 use tidelog_tests::secure::{self, ADMIN};
 use tidelog_tests::{checkout, ports, wait};
-use tidelog_types::TopicId;
+use tidelog_toolkit::admin::AdminExt as _;
 
 const TIMEOUT: Duration = Duration::from_mins(2);
 
@@ -126,12 +127,14 @@ async fn every_panel_and_rule_finds_its_metrics_at_a_secure_broker() -> Result<(
         .send(Record::to("orders").value("v"))
         .await?;
     // A mirror has series only while it has a topic.
-    let copy = MirrorChange::CreateTopic(
-        NewTopic::new("copy"),
-        TopicId::from_slice(&[1; 16]).context("an id")?,
-    );
-    for change in [MirrorChange::Begin("kafka".to_owned()), copy] {
-        client.admin().alter_mirror("old", 1, &change).await?;
+    let copy = Edit::CreateTopic(MirrorTopic {
+        name: "copy".to_owned(),
+        source_topic_id: vec![1; 16].into(),
+        partitions: 1,
+        ..Default::default()
+    });
+    for change in [Edit::Begin("kafka".to_owned()), copy] {
+        client.admin().tools().alter_mirror("old", 1, change).await?;
     }
     // Drops have a series only after the first.
     client.admin().purge_queue("unwanted").await?;

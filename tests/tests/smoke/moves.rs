@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use anyhow::{Result, ensure};
 use tidelog_client::NewQueue;
-use tidelog_client::admin::PartitionMove;
 use tidelog_tests::steps::moves::{TIMEOUT, TOPIC, fill, start};
 use tidelog_tests::wait;
+use tidelog_toolkit::admin::{AdminExt as _, move_to};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn offsets_and_queues_follow_their_topics_to_one_broker() -> Result<()> {
@@ -31,16 +31,17 @@ async fn offsets_and_queues_follow_their_topics_to_one_broker() -> Result<()> {
 
     let address = cluster.brokers()[0].client_address();
     let all = wait::until("the state topic", TIMEOUT, async || {
-        let all = admin.list_placements(&address, false).await?.placements;
+        let all = admin.tools().list_placements(&address, false).await?.placements;
         ensure!(all.iter().map(|one| &one.topic).collect::<BTreeSet<_>>().len() == 3);
         Ok(all)
     });
     let moves: Vec<_> = all
         .await?
         .into_iter()
-        .map(|one| PartitionMove::to(one.topic, one.partition, [4]))
+        .map(|one| move_to(one.topic, one.partition, [4]))
         .collect();
     admin
+        .tools()
         .move_partitions(&moves)
         .await?
         .into_iter()

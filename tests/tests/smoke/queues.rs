@@ -5,7 +5,8 @@ use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context, Result, ensure};
 use futures::future::{FutureExt, try_join_all};
-use tidelog_client::admin::{ConfigChange, HistoryQuery, QueueChange, RecordState, Redrive};
+use tidelog_client::admin::v1::DescribeHistoryRequest;
+use tidelog_client::admin::{ConfigChange, QueueChange, RecordState, Redrive, Route};
 use tidelog_client::queue::{Acknowledgement, Outcome, ReceiveOptions, RecordPosition};
 use tidelog_client::{Client, ErrorCode, NewQueue, NewTopic, Record};
 use tidelog_tests::cluster::Cluster;
@@ -304,15 +305,15 @@ async fn history(client: &Client, cluster: &Cluster) -> Result<()> {
     let queue = Queue::create(client, "chart", &[]).await?;
     queue.send(&["a", "b", "c"]).await?;
     queue.next(HOUR).await?;
-    let query = HistoryQuery {
+    let query = DescribeHistoryRequest {
         groups: vec!["chart".to_owned()],
-        ..HistoryQuery::default()
+        ..DescribeHistoryRequest::default()
     };
     wait::until("a sample of the backlog", 2 * TIMEOUT, async || {
         let mut newest = Vec::new();
         for broker in cluster.bootstrap() {
-            let history = queue.admin.describe_history(&broker, query.clone()).await?;
-            newest.extend(history.groups[0].last().map(|count| *count as u64));
+            let history = queue.admin.call(Route::Broker(&broker), query.clone()).await?;
+            newest.extend(history.groups[0].values.last().map(|count| *count as u64));
         }
         ensure!(newest.iter().sum::<u64>() == 3, "{newest:?}");
         Ok(())

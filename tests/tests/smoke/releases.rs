@@ -21,6 +21,7 @@ use tidelog_tests::stored::{
     self, BROKERS, DEPOT, Inventory, Manifest, PASSWORD, READER, SHOP, StoredCluster, StoredTopic,
 };
 use tidelog_tests::{issuer, replicas, wait};
+use tidelog_toolkit::admin::AdminExt as _;
 
 /// A time by which everything that can expire has expired.
 const MUCH_LATER: Duration = Duration::from_hours(20 * 365 * 24);
@@ -158,7 +159,7 @@ async fn work_goes_on(cluster: &Cluster, admin: &Admin, manifest: &mut Manifest)
         assert_eq!(found, offsets, "{queue}");
     }
 
-    admin.abort_transaction("booking").await?;
+    admin.tools().abort_transaction("booking").await?;
     let ledger = ledger_after_abort(admin).await?;
     manifest.inventory.topics.insert("ledger".to_owned(), ledger);
     Ok(())

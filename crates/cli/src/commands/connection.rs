@@ -4,9 +4,9 @@ use anyhow::{Result, ensure};
 use clap::{ArgGroup, Args, Subcommand};
 use indicatif::BinaryBytes;
 use tidelog_client::Admin;
-use tidelog_client::admin::{ChannelListing, ConnectionListing};
+use tidelog_toolkit::admin::AdminExt as _;
 use tidelog_toolkit::units::rough_duration;
-use tidelog_types::plural;
+use tidelog_types::{ChannelListing, ConnectionListing, plural};
 
 use super::confirm::{self, ConfirmFlag};
 use super::{Effect, run_interruptible};
@@ -67,7 +67,7 @@ pub(crate) fn run(command: &Command) -> Result<()> {
 
 impl Flags {
     async fn select(&self, admin: &Admin) -> Result<Vec<ConnectionListing>> {
-        let (mut all, lists) = (Vec::new(), admin.list_connections().await?);
+        let (mut all, lists) = (Vec::new(), admin.tools().list_connections().await?);
         let has_any = lists.values().any(Result::is_ok);
         for (broker, list) in lists {
             match list {
@@ -103,7 +103,7 @@ async fn close(
     );
     confirm::ask(*confirm, &format!("Close {}?", plural(all.len(), "connection")))?;
     let ids: Vec<_> = all.iter().map(|one| one.id.clone()).collect();
-    let closed = admin.close_connections(&ids).await?;
+    let closed = admin.tools().close_connections(&ids).await?;
     output::show(selection.output.output, &all, |wide| table(&all, wide))?;
     report!("{} closed", plural(closed, "connection"));
     Ok(())

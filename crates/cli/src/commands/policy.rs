@@ -6,6 +6,7 @@ use serde_json::json;
 use tidelog_client::Admin;
 use tidelog_client::admin::{Argument, Policy};
 use tidelog_cluster::routing::Vhost;
+use tidelog_toolkit::admin::ExchangesExt as _;
 use tidelog_toolkit::exchanges::{arguments_text, parse_argument, policy_json};
 
 use super::delete::DeleteFlags;
@@ -144,7 +145,7 @@ async fn set(flags: &SetFlags) -> Result<()> {
     let (routing, vhost) = (admin.exchanges(&common.vhost), Vhost::new(&common.vhost));
     routing.set_policy(&policy).await?;
     // The policy is set, so a failed look at the queues must not fail the command.
-    let queues = routing.list_queues().await.unwrap_or_default();
+    let queues = routing.tools().list_queues().await.unwrap_or_default();
     let (own, others): (Vec<_>, Vec<_>) = queues
         .iter()
         .filter(|queue| queue.declaration.is_some())

@@ -5,8 +5,10 @@ use std::time::Duration;
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use serde::Serialize;
-use tidelog_client::admin::{HangingTransaction, PartitionIndex, TopicDescription, TransactionDescription};
+use tidelog_client::admin::v1::{AbortHangingRequest, HangingTransaction, Transaction};
+use tidelog_client::admin::{PartitionIndex, Route, TopicDescription};
 use tidelog_client::{Admin, TopicPartition};
+use tidelog_toolkit::admin::{AdminExt as _, each_partition};
 use tidelog_toolkit::units::duration;
 use tidelog_types::plural;
 
@@ -154,6 +156,7 @@ async fn list(flags: &ListFlags) -> Result<()> {
         .connect
         .admin()
         .await?
+        .tools()
         .list_transactions(flags.all)
         .await?;
     if let Some(age) = flags.longer_than {
@@ -171,6 +174,7 @@ async fn describe(flags: &DescribeFlags) -> Result<()> {
         .connect
         .admin()
         .await?
+        .tools()
         .describe_transaction(&flags.id)
         .await?;
     let shown = ShownTransaction::from(&described);
@@ -188,7 +192,7 @@ async fn describe(flags: &DescribeFlags) -> Result<()> {
 }
 
 async fn abort(id: &str, flags: &CommonFlags) -> Result<()> {
-    flags.connect.admin().await?.abort_transaction(id).await?;
+    flags.connect.admin().await?.tools().abort_transaction(id).await?;
     let shown = serde_json::json!({ "id": id });
     output::done(
         flags.output.output,
@@ -198,16 +202,22 @@ async fn abort(id: &str, flags: &CommonFlags) -> Result<()> {
 }
 
 async fn list_hanging(flags: &CommonFlags) -> Result<()> {
-    let found = flags.connect.admin().await?.list_hanging_transactions().await?;
+    let found = flags
+        .connect
+        .admin()
+        .await?
+        .tools()
+        .list_hanging_transactions()
+        .await?;
     let shown: Vec<ShownHanging<'_>> = found.iter().map(Into::into).collect();
     output::show(flags.output.output, &shown, |_| {
         let mut columns = Columns::new(&["PARTITION", "PRODUCER", "FIRST-OFFSET", "LAST-WRITE"]);
-        for one in &found {
+        for one in &shown {
             columns.row([
-                one.partition.to_string(),
+                format!("{}-{}", one.partition.topic, one.partition.partition),
                 one.producer_id.to_string(),
                 one.first_offset.to_string(),
-                moment(one.last_timestamp_ms),
+                moment(one.last_timestamp),
             ]);
         }
         columns
@@ -215,12 +225,12 @@ async fn list_hanging(flags: &CommonFlags) -> Result<()> {
 }
 
 async fn abort_hanging(partition: &TopicPartition, flags: &CommonFlags) -> Result<()> {
-    let aborted = flags
-        .connect
-        .admin()
-        .await?
-        .abort_hanging_transactions(partition)
-        .await?;
+    let request = AbortHangingRequest {
+        topic: partition.topic.to_string(),
+        partition: partition.partition.0,
+    };
+    let admin = flags.connect.admin().await?;
+    let aborted = admin.call(Route::Any, request).await?.transactions;
     if aborted.is_empty() {
         let text =
             format!("{partition} has no hanging transaction; `tidelog transaction list` shows the open ones");
@@ -249,35 +259,33 @@ fn summaries(transactions: &[ShownTransaction<'_>]) -> Columns {
     columns
 }
 
-impl<'a> From<&'a TransactionDescription> for ShownTransaction<'a> {
-    fn from(described: &'a TransactionDescription) -> Self {
+impl<'a> From<&'a Transaction> for ShownTransaction<'a> {
+    fn from(described: &'a Transaction) -> Self {
+        let producer = described.producer.unwrap_or_default();
         Self {
             id: &described.transactional_id,
             state: &described.state,
             since: described.since_ms,
-            timeout_ms: described.timeout.as_millis() as u64,
-            producer_id: described.producer_id,
-            producer_epoch: described.producer_epoch,
-            open: described.open.iter().map(Into::into).collect(),
-            owed: described.owed.iter().map(Into::into).collect(),
+            timeout_ms: described.timeout_ms,
+            producer_id: producer.producer_id,
+            producer_epoch: producer.producer_epoch,
+            open: each_partition(&described.open).map(Into::into).collect(),
+            owed: each_partition(&described.owed).map(Into::into).collect(),
         }
     }
 }
 
-impl<'a> From<&'a TopicPartition> for ShownPartition<'a> {
-    fn from(partition: &'a TopicPartition) -> Self {
-        Self {
-            topic: partition.topic.as_str(),
-            partition: partition.partition.0,
-        }
+impl<'a> From<(&'a str, u32)> for ShownPartition<'a> {
+    fn from((topic, partition): (&'a str, u32)) -> Self {
+        Self { topic, partition }
     }
 }
 
 impl<'a> From<&'a HangingTransaction> for ShownHanging<'a> {
     fn from(hanging: &'a HangingTransaction) -> Self {
         Self {
-            partition: (&hanging.partition).into(),
-            producer_id: hanging.producer_id,
+            partition: (hanging.topic.as_str(), hanging.partition).into(),
+            producer_id: hanging.producer.unwrap_or_default().producer_id,
             first_offset: hanging.first_offset,
             last_timestamp: hanging.last_timestamp_ms,
         }

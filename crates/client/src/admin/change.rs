@@ -115,7 +115,8 @@ pub(super) fn deleted(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::admin_types::{BrokerStanding, TopicListing};
+    use crate::admin::v1::BrokerStanding;
+    use crate::admin_types::TopicListing;
 
     #[test]
     fn unanswered_deletion_succeeds_once_topic_is_gone() {
@@ -141,7 +142,7 @@ mod tests {
         let mut cut_off = living.clone();
         cut_off.answered_by = Some(BrokerStanding {
             broker_id: 1,
-            since_contact: None,
+            contact_ms_ago: None,
             stale: true,
             unready_reasons: Vec::new(),
         });

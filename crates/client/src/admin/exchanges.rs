@@ -33,8 +33,8 @@ use crate::wire::exchanges as wire;
 /// ```
 #[derive(Debug, Clone)]
 pub struct Exchanges {
-    pub(super) admin: Admin,
-    pub(super) vhost: String,
+    admin: Admin,
+    vhost: String,
 }
 
 impl Admin {
@@ -48,6 +48,16 @@ impl Admin {
 }
 
 impl Exchanges {
+    /// Returns the `Admin` that makes the calls.
+    pub fn admin(&self) -> &Admin {
+        &self.admin
+    }
+
+    /// Returns the name of the vhost.
+    pub fn vhost(&self) -> &str {
+        &self.vhost
+    }
+
     /// Lists the exchanges that this client may describe, by name. A built-in one is listed while
     /// it has bindings.
     pub async fn list(&self) -> Result<Vec<ExchangeDescription>> {

@@ -1,39 +1,38 @@
-//! The calls of `tidelog mirror`. All but the list need the right to alter the cluster.
+//! A mirror's appends, with one request for each leader.
 
-use tidelog_types::TopicPartition;
+use bytes::Bytes;
+use tidelog_api::v1::Mirror;
+use tidelog_types::{TopicId, TopicPartition};
 
 use super::Admin;
-use crate::admin_types::mirrors::{Mirror, MirrorChange, MirrorTopic, PartitionCopy};
 use crate::error::Result;
 use crate::leaders;
 use crate::wire::log::PartitionQuery;
-use crate::wire::mirrors::{self as wire, CopyBatches};
+use crate::wire::mirrors::CopyBatches;
+
+/// The part of a mirror's append for one partition.
+#[derive(Debug, Clone)]
+pub struct PartitionCopy {
+    partition: TopicPartition,
+    topic_id: TopicId,
+    batches: Bytes,
+    start: u64,
+}
+
+impl PartitionCopy {
+    /// `batches` are any number of batches without a producer, each of which begins where the log
+    /// ends. The records below `start` are deleted afterwards, unless a queue holds them.
+    pub const fn new(partition: TopicPartition, topic_id: TopicId, batches: Bytes, start: u64) -> Self {
+        Self {
+            partition,
+            topic_id,
+            batches,
+            start,
+        }
+    }
+}
 
 impl Admin {
-    /// Changes a mirror, and returns it. `epoch` is that of the run that makes the change, or 0.
-    pub async fn alter_mirror(&self, name: &str, epoch: u64, change: &MirrorChange) -> Result<Mirror> {
-        let call = |channel, timeout| wire::alter(channel, (name, epoch), change, timeout);
-        let (mirror, index) = self.call_any_broker(self.timeout, call).await?;
-        if !matches!(change, MirrorChange::Report(_)) {
-            self.client.inner.metadata.require_index(index);
-        }
-        Ok(mirror)
-    }
-
-    /// Lists all mirrors, and the topics that the mirror `topics_of` has created, by name.
-    pub async fn list_mirrors(&self, topics_of: Option<&str>) -> Result<(Vec<Mirror>, Vec<MirrorTopic>)> {
-        let mut topics = Vec::<MirrorTopic>::new();
-        loop {
-            let after = topics.last().map_or("", |last| last.name.as_str());
-            let call = |channel, timeout| wire::list(channel, topics_of.unwrap_or_default(), after, timeout);
-            let (mirrors, page, has_more) = self.call_any_broker(self.timeout, call).await?;
-            topics.extend(page);
-            if !has_more {
-                return Ok((mirrors, topics));
-            }
-        }
-    }
-
     /// Makes one attempt to append a mirror's batches, and returns each partition's replicated end.
     /// After an error, some may be stored: a copy without batches then shows the end.
     pub async fn copy_batches(

@@ -1,22 +1,17 @@
-//! Admin: topics, groups, queues, offsets, schemas, security and the cluster.
+//! Admin: topics, groups, queues and offsets, and [any other call](Admin::call) of the gRPC API.
 
-pub(crate) mod bucket;
+mod call;
 mod change;
-mod connections;
 pub(crate) mod exchanges;
 mod groups;
 pub(crate) mod letters;
-mod load;
 mod mirrors;
-mod moves;
 pub(crate) mod queues;
 pub(crate) mod read;
 pub(crate) mod retry;
 pub(crate) mod route;
 mod schemas;
-mod security;
 mod transactions;
-mod vhosts;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -34,9 +29,10 @@ use crate::offsets::OffsetAt;
 use crate::wire::admin as wire;
 use crate::wire::log::{DeleteBefore, FindOffset, LeaderOperation, PartitionQuery};
 
-pub use self::bucket::{ExpiredRecords, TopicCopy};
+pub use self::call::Route;
 pub use self::exchanges::Exchanges;
 pub use self::letters::DeadLetters;
+pub use self::mirrors::PartitionCopy;
 pub use self::read::{Excerpt, ExcerptBatch, OpenBatch, StoredBatch};
 pub use self::route::QueueRoute;
 pub use crate::admin_types::NewTopic;
@@ -45,11 +41,6 @@ pub use crate::admin_types::exchanges::{
 };
 pub use crate::admin_types::exchanges::{
     Arguments, Destination, Exchange, ExchangeBinding, QueueDeclaration,
-};
-pub use crate::admin_types::load::{BrokerLoad, GroupLoad, HistoryQuery, LoadHistory, TopicLag, TopicLoad};
-pub use crate::admin_types::mirrors::{Mirror, MirrorChange, MirrorReport, MirrorTopic, PartitionCopy};
-pub use crate::admin_types::moves::{
-    BrokerPlacements, BrokerRole, CopyState, PartitionMove, Placement, Retirement,
 };
 pub use crate::admin_types::queues::NewQueue;
 pub use crate::admin_types::queues::{
@@ -62,32 +53,25 @@ pub use crate::admin_types::schemas::{
     KnownSchema, NewSchema, RegisteredSchema, Registration, ResolvedSchema, SchemaFilter, SchemaName,
     SubjectSettings, SubjectVersion,
 };
-pub use crate::admin_types::security::{
-    AclHost, AclNames, AclOperation, AclResource, AclRule, CreatedAccessKey, CreatedToken, InvalidAclHost,
-    IssuedSecret, MissingRight, OwnRights, Password, PasswordReceipt, QuotaListing, QuotaRate,
-    RevokedCertificate, SecurityReceipt, TokenListing, UserListing,
-};
-pub use crate::admin_types::transactions::{HangingTransaction, TransactionDescription};
-pub use crate::admin_types::vhosts::{VhostQueue, VhostQueueFigures};
 pub use crate::admin_types::{
-    BrokerDescription, BrokerFigures, BrokerReport, BrokerStanding, ClusterDescription, CommittedOffset,
-    ConfigChange, ConfigSource, CreatedTopic, DeletedListing, DeletedTopic, GroupCoordinator,
-    GroupDescription, GroupListing, GroupListings, GroupMember, NewPartitions, PartitionDescription,
-    TopicConfig, TopicDescription, TopicKey, TopicListing, TopicListings, UnavailablePartition, WholeGroup,
+    BrokerDescription, BrokerFigures, BrokerReport, ClusterDescription, CommittedOffset, ConfigChange,
+    ConfigSource, CreatedTopic, DeletedListing, DeletedTopic, GroupCoordinator, GroupDescription,
+    GroupListing, GroupListings, GroupMember, NewPartitions, PartitionDescription, TopicConfig,
+    TopicDescription, TopicKey, TopicListing, TopicListings, UnavailablePartition, WholeGroup,
 };
 pub use crate::offsets::PartitionOffset;
 pub use crate::refusal::Refusal;
+pub use tidelog_api::call::{Call, PagedCall};
+pub use tidelog_api::v1;
 pub use tidelog_record::{SchemaFrame, SchemaKey};
-pub use tidelog_types::bucket::{PartitionTiers, RestorePoint};
+pub use tidelog_types::bucket::PartitionTiers;
 pub use tidelog_types::{
-    BrokerId, ChannelListing, ClusterId, ConnectionListing, DirectoryId, InvalidName, PartitionIndex,
-    QueueId, TopicId, TopicName, UnknownOperation,
+    BrokerId, ClusterId, DirectoryId, InvalidName, PartitionIndex, QueueId, TopicId, TopicName,
 };
 pub use tidelog_types::{
     Compatibility, CompatibilityPolicy, RecordPart, SchemaFormat, SchemaGuid, SchemaId, SchemaMode,
     SchemaReference, SchemaSettings, SchemaValidation, SchemaVersion, Subject,
 };
-pub use tidelog_types::{OldestRecord, RetentionRisk, SkipCounts, SkipReason, TopicProgress};
 
 /// Default time for which a call is retried. See [`Admin::timeout`].
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -462,7 +446,7 @@ impl Admin {
     async fn call_fresh_broker<T, F>(
         &self,
         call: impl Fn(Channel, Duration) -> F,
-        standing: impl Fn(&T) -> Option<&BrokerStanding>,
+        standing: impl Fn(&T) -> Option<&v1::BrokerStanding>,
     ) -> Result<T>
     where
         F: Future<Output = Result<T>>,
@@ -470,8 +454,8 @@ impl Admin {
         let is_stale = |answer: &T| standing(answer).is_some_and(|standing| standing.stale);
         let since = |answer: &T| {
             standing(answer)
-                .and_then(|standing| standing.since_contact)
-                .unwrap_or(Duration::MAX)
+                .and_then(|standing| standing.contact_ms_ago)
+                .unwrap_or(u64::MAX)
         };
         let mut best = self.call_any_broker(ATTEMPT_TIMEOUT, &call).await?;
         for _ in 0..MAX_OTHERS {

@@ -1,18 +1,13 @@
 //! Argument and result types of [`Admin`](crate::Admin).
 
 pub(crate) mod exchanges;
-pub(crate) mod load;
-pub(crate) mod mirrors;
-pub(crate) mod moves;
 pub(crate) mod queues;
 pub(crate) mod schemas;
-pub(crate) mod security;
-pub(crate) mod transactions;
-pub(crate) mod vhosts;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use tidelog_api::v1::BrokerStanding;
 use tidelog_types::{ClusterId, DirectoryId, TopicId, TopicPartition};
 
 /// A topic to create. Settings that are left out get the brokers' defaults.
@@ -304,22 +299,6 @@ pub enum ConfigSource {
     Topic,
     /// The config was not set, so the brokers' default applies.
     Default,
-}
-
-/// Shows whether a broker is in contact with the metadata leader. Without that contact, the
-/// broker's responses may be out of date.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct BrokerStanding {
-    /// The id of the broker.
-    pub broker_id: u32,
-    /// The time since the broker last had contact with the metadata leader; `None` if it never had
-    /// contact or knows no leader. The metadata leader itself reports the time since its last
-    /// contact with a majority of the voters.
-    pub since_contact: Option<Duration>,
-    /// True if the last contact is so long ago that the broker's responses may be out of date.
-    pub stale: bool,
-    /// The reasons why the broker is not ready to serve; empty if it is ready.
-    pub unready_reasons: Vec<String>,
 }
 
 /// A broker's description of itself.

@@ -12,9 +12,9 @@ use tidelog_types::{ClusterId, DirectoryId, TopicId};
 
 use super::{accepted, id_bytes, malformed, next_page, unary};
 use crate::admin_types::{
-    BrokerDescription, BrokerFigures, BrokerReport, BrokerStanding, ClusterDescription, ConfigChange,
-    ConfigSource, CreatedTopic, DeletedListing, DeletedTopic, NewPartitions, NewTopic, PartitionDescription,
-    TopicConfig, TopicDescription, TopicKey, TopicListing, TopicListings, UnavailablePartition,
+    BrokerDescription, BrokerFigures, BrokerReport, ClusterDescription, ConfigChange, ConfigSource,
+    CreatedTopic, DeletedListing, DeletedTopic, NewPartitions, NewTopic, PartitionDescription, TopicConfig,
+    TopicDescription, TopicKey, TopicListing, TopicListings, UnavailablePartition,
 };
 use crate::connection::Channel;
 use crate::error::Result;
@@ -22,7 +22,7 @@ use crate::error::Result;
 pub(crate) async fn list_unavailable(
     channel: Channel,
     timeout: Duration,
-) -> Result<(Vec<UnavailablePartition>, Option<BrokerStanding>)> {
+) -> Result<(Vec<UnavailablePartition>, Option<v1::BrokerStanding>)> {
     let response = unary(channel, v1::DescribeClusterRequest {}, timeout).await?;
     let listed = response.unavailable.into_iter().map(|one| UnavailablePartition {
         topic: one.topic,
@@ -30,7 +30,7 @@ pub(crate) async fn list_unavailable(
         offline: one.offline,
         replicas: one.replicas,
     });
-    Ok((listed.collect(), response.answered_by.map(standing)))
+    Ok((listed.collect(), response.answered_by))
 }
 
 /// Creates a topic. Also returns the index of this change in the metadata log.
@@ -181,7 +181,7 @@ pub(crate) async fn describe_topic(
             internal: response.internal,
             configs: response.configs.into_iter().collect(),
             effective_configs: response.effective_configs.into_iter().map(config).collect(),
-            answered_by: response.answered_by.map(standing),
+            answered_by: response.answered_by,
             partitions: Vec::new(),
         });
         description
@@ -206,15 +206,6 @@ fn config(proto: v1::TopicConfig) -> TopicConfig {
     }
 }
 
-pub(super) fn standing(proto: v1::BrokerStanding) -> BrokerStanding {
-    BrokerStanding {
-        broker_id: proto.broker_id,
-        since_contact: proto.contact_ms_ago.map(Duration::from_millis),
-        stale: proto.stale,
-        unready_reasons: proto.unready_reasons,
-    }
-}
-
 /// Fetches the connected broker's description of itself.
 pub(crate) async fn describe_broker(channel: Channel, timeout: Duration) -> Result<BrokerReport> {
     let response = unary(channel, v1::DescribeBrokerRequest {}, timeout).await?;
@@ -231,7 +222,7 @@ pub(crate) async fn describe_broker(channel: Channel, timeout: Duration) -> Resu
             used => used,
         },
         troubles: response.troubles,
-        standing: response.standing.map(standing),
+        standing: response.standing,
         feature_level: response.feature_level.max(1),
     };
     let replacement =
@@ -292,7 +283,7 @@ pub(crate) async fn list_topics(
         })
     };
     let topics = response.topics.into_iter().map(listing).collect::<Result<_>>()?;
-    let answered_by = response.answered_by.map(standing);
+    let answered_by = response.answered_by;
     Ok((TopicListings { topics, answered_by }, response.next_token))
 }
 
@@ -359,7 +350,7 @@ pub(crate) async fn describe_cluster(channel: Channel, timeout: Duration) -> Res
         under_replicated: response.under_replicated,
         under_min_isr: response.under_min_isr,
         offline: response.offline,
-        answered_by: response.answered_by.map(standing),
+        answered_by: response.answered_by,
         missing_voters: response.missing_voters,
         feature_level: response.feature_level.max(1),
     })

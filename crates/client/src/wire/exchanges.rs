@@ -17,14 +17,14 @@ use crate::admin_types::exchanges::{
 use crate::connection::Channel;
 use crate::error::{Error, ErrorKind, Result};
 
-pub(super) fn page(size: u32, token: Option<&str>) -> v1::PageRequest {
+fn page(size: u32, token: Option<&str>) -> v1::PageRequest {
     v1::PageRequest {
         size,
         token: token.unwrap_or_default().to_owned(),
     }
 }
 
-pub(super) fn next(token: String) -> Option<String> {
+fn next(token: String) -> Option<String> {
     (!token.is_empty()).then_some(token)
 }
 
@@ -76,7 +76,7 @@ pub(crate) async fn bindings(
     };
     let response = unary(channel, message, timeout).await?;
     accepted(response.error)?;
-    let all: Result<Vec<_>> = response.bindings.into_iter().map(listed_binding).collect();
+    let all: Result<Vec<_>> = response.bindings.into_iter().map(TryInto::try_into).collect();
     Ok((all?, next(response.next_token)))
 }
 
@@ -349,15 +349,19 @@ fn description(message: v1::ExchangeDescription) -> Result<ExchangeDescription> 
     })
 }
 
-pub(super) fn listed_binding(message: v1::ExchangeBinding) -> Result<ExchangeBinding> {
-    Ok(ExchangeBinding {
-        is_stopped: message.stopped,
-        source: message.source,
-        destination: destination(message.destination.unwrap_or_default())?,
-        key: message.key,
-        arguments: decoded(message.arguments),
-        creator: message.creator,
-    })
+impl TryFrom<v1::ExchangeBinding> for ExchangeBinding {
+    type Error = Error;
+
+    fn try_from(message: v1::ExchangeBinding) -> Result<Self> {
+        Ok(Self {
+            is_stopped: message.stopped,
+            source: message.source,
+            destination: destination(message.destination.unwrap_or_default())?,
+            key: message.key,
+            arguments: decoded(message.arguments),
+            creator: message.creator,
+        })
+    }
 }
 
 fn destination(message: v1::Destination) -> Result<Destination> {
@@ -386,14 +390,19 @@ fn encoded(all: &Arguments) -> BTreeMap<String, v1::Argument> {
         .collect()
 }
 
-pub(super) fn decoded(all: BTreeMap<String, v1::Argument>) -> Arguments {
-    let decode = |argument: v1::Argument| match argument.value {
-        None => Argument::Void,
-        Some(Value::Text(text)) => Argument::Text(text),
-        Some(Value::Integer(number)) => Argument::Integer(number),
-        Some(Value::Flag(flag)) => Argument::Flag(flag),
-        Some(Value::Number(number)) => Argument::Number(number),
-        Some(Value::Json(text)) => Argument::Json(text),
-    };
-    all.into_iter().map(|(name, one)| (name, decode(one))).collect()
+fn decoded(all: BTreeMap<String, v1::Argument>) -> Arguments {
+    all.into_iter().map(|(name, one)| (name, one.into())).collect()
+}
+
+impl From<v1::Argument> for Argument {
+    fn from(argument: v1::Argument) -> Self {
+        match argument.value {
+            None => Self::Void,
+            Some(Value::Text(text)) => Self::Text(text),
+            Some(Value::Integer(number)) => Self::Integer(number),
+            Some(Value::Flag(flag)) => Self::Flag(flag),
+            Some(Value::Number(number)) => Self::Number(number),
+            Some(Value::Json(text)) => Self::Json(text),
+        }
+    }
 }

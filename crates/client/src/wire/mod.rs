@@ -2,24 +2,18 @@
 //! converts their messages to domain types.
 
 pub(crate) mod admin;
-pub(crate) mod bucket;
-pub(crate) mod connections;
 pub(crate) mod exchanges;
 pub(crate) mod fetch;
 pub(crate) mod groups;
-pub(crate) mod load;
 pub(crate) mod log;
 pub(crate) mod metadata;
 pub(crate) mod mirrors;
-pub(crate) mod moves;
 pub(crate) mod produce;
 pub(crate) mod queue_messages;
 pub(crate) mod queues;
 pub(crate) mod schemas;
-pub(crate) mod security;
 pub(crate) mod session;
 pub(crate) mod transactions;
-pub(crate) mod vhosts;
 pub(crate) mod work;
 
 use std::error::Error as _;

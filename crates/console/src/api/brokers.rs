@@ -3,7 +3,8 @@
 use axum::Json;
 use serde_json::{Value, json};
 use tidelog_client::ErrorCode;
-use tidelog_client::admin::{BrokerDescription, HistoryQuery, Placement};
+use tidelog_client::admin::BrokerDescription;
+use tidelog_client::admin::v1::{DescribeHistoryRequest, Placement};
 use tidelog_toolkit::moves::Survey;
 use tidelog_toolkit::verdict::sick;
 
@@ -112,7 +113,7 @@ pub(super) async fn replicas(session: Session, PathParts(id): PathParts<u32>, qu
             "topic": one.topic,
             "partition": one.partition,
             "internal": one.internal,
-            "leads": one.leader == Some(id),
+            "leads": one.leader == id,
             "in_sync": one.isr.contains(&id),
             "arriving": !one.from.contains(&id),
             "leaving": !one.to.contains(&id),
@@ -136,14 +137,14 @@ async fn traffic(session: &Session, only: Option<u32>, query: &Query) -> Answer 
     if let Some(id) = only {
         find(&snapshot.cluster.brokers, id)?;
     }
-    let query = HistoryQuery {
+    let query = DescribeHistoryRequest {
         day,
-        ..HistoryQuery::default()
+        ..DescribeHistoryRequest::default()
     };
     let histories = Histories::of_brokers(&session.admin(), &snapshot, only, query).await;
     Ok(Json(json!({
-        "produced_bytes_per_second": histories.sum(|history| Some(&history.produced)),
-        "fetched_bytes_per_second": histories.sum(|history| Some(&history.fetched)),
+        "produced_bytes_per_second": histories.sum(|history| history.produced.as_ref()),
+        "fetched_bytes_per_second": histories.sum(|history| history.fetched.as_ref()),
         "may_describe_cluster": snapshot.may_describe_cluster,
     })))
 }

@@ -7,10 +7,12 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::Extensions;
 use serde_json::{Value, json};
-use tidelog_client::admin::{AclOperation, Mirror};
+use tidelog_client::admin::v1::Mirror;
+use tidelog_toolkit::admin::AdminExt as _;
+use tidelog_toolkit::admin::MirrorExt as _;
 use tidelog_toolkit::lag::lag_of;
 use tidelog_toolkit::verdict::{Severity, bucket, headline, queues};
-use tidelog_types::UserName;
+use tidelog_types::{AclOperation, UserName};
 
 use super::input::Query;
 use super::{Answer, brokers};
@@ -36,8 +38,11 @@ pub(super) async fn session(State(console): State<Arc<Console>>, extensions: Ext
 pub(super) async fn rights(session: Session, query: Query) -> Answer {
     query.allow(&["topic", "group"])?;
     let (topic, group) = (query.all("topic").last(), query.all("group").last());
-    let rights = session.admin().own_rights(topic, group).await?;
-    let names = |all: &[AclOperation]| all.iter().map(ToString::to_string).collect::<Vec<_>>();
+    let rights = session.admin().tools().own_rights(topic, group).await?;
+    let names = |codes: &[i32]| {
+        let known = codes.iter().copied().filter_map(AclOperation::from_code);
+        known.map(|operation| operation.to_string()).collect::<Vec<_>>()
+    };
     Ok(Json(json!({
         "cluster": names(&rights.cluster),
         "topic": names(&rights.topic),
@@ -120,8 +125,8 @@ fn mirror(one: &Mirror) -> Value {
         "name": one.name,
         "topics": one.topic_count,
         "running": one.is_running(),
-        "lag": one.report.lag,
-        "round_age_ms": one.report.round_age.map(|age| age.as_millis() as u64),
-        "problems": one.report.problems,
+        "lag": one.report().lag,
+        "round_age_ms": one.report().round_age_ms,
+        "problems": one.report().problems,
     })
 }

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use axum::Json;
 use serde_json::json;
-use tidelog_client::admin::ConnectionListing;
+use tidelog_toolkit::admin::AdminExt as _;
+use tidelog_types::ConnectionListing;
 
 use super::Answer;
 use super::input::{PathParts, Query};
@@ -15,7 +16,7 @@ const MAX_USERS: usize = 5;
 
 pub(super) async fn list(session: Session, query: Query) -> Answer {
     let listing = query.listing(&["name", "age", "traffic"])?;
-    let lists = session.admin().list_connections().await?;
+    let lists = session.admin().tools().list_connections().await?;
     let missing: Vec<_> = lists
         .iter()
         .filter(|(_, list)| list.is_err())
@@ -62,7 +63,7 @@ pub(super) async fn list(session: Session, query: Query) -> Answer {
 pub(super) async fn close(session: Session, PathParts(id): PathParts<String>, query: Query) -> Answer {
     query.allow(&[])?;
     let closed = session
-        .change(async move |admin| admin.close_connections(&[id]).await)
+        .change(async move |admin| admin.tools().close_connections(&[id]).await)
         .await?;
     Ok(Json(json!({"closed": closed})))
 }

@@ -6,7 +6,8 @@ use axum::Json;
 use serde::Serialize;
 use serde_json::json;
 use tidelog_client::ErrorCode;
-use tidelog_client::admin::{HistoryQuery, WholeGroup};
+use tidelog_client::admin::WholeGroup;
+use tidelog_client::admin::v1::DescribeHistoryRequest;
 use tidelog_toolkit::lag::{self, TopicFigures, known_lag_of, lag_of, partitions_of, readable};
 
 use super::Answer;
@@ -31,9 +32,9 @@ pub(super) async fn list(session: Session, query: Query) -> Answer {
     let histories = Histories::fetch(
         &session.admin(),
         &snapshot,
-        HistoryQuery {
+        DescribeHistoryRequest {
             groups,
-            ..HistoryQuery::default()
+            ..DescribeHistoryRequest::default()
         },
     )
     .await;

@@ -3,7 +3,7 @@
 use axum::Json;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use tidelog_client::admin::PartitionMove;
+use tidelog_toolkit::admin::{AdminExt as _, cancellation};
 use tidelog_toolkit::moves::{Survey, Transfer, TransferState, cancel_all, time_to_copy};
 use tidelog_toolkit::verdict::stale;
 
@@ -65,7 +65,7 @@ pub(super) struct Alteration {
 pub(super) async fn alter(session: Session, Object(alteration): Object<Alteration>) -> Answer {
     let rate = byte_rate("bytes_per_second", &alteration.bytes_per_second)?;
     session
-        .change(async move |admin| admin.set_move_rate(rate).await)
+        .change(async move |admin| admin.tools().set_move_rate(rate).await)
         .await?;
     Ok(Json(json!({ "bytes_per_second": rate })))
 }
@@ -95,7 +95,7 @@ pub(super) async fn cancel(
         .into_iter()
         .filter(|one| topic.as_ref().is_none_or(|topic| one.topic == *topic))
         .filter(|one| partition.is_none_or(|partition| one.partition == partition))
-        .map(|one| PartitionMove::cancel(one.topic, one.partition))
+        .map(|one| cancellation(one.topic, one.partition))
         .collect();
     if let Some(topic) = topic.filter(|_| moves.is_empty()) {
         session.topic(&topic).await?;

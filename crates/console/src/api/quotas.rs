@@ -3,7 +3,8 @@
 use axum::Json;
 use serde::{Deserialize, Deserializer};
 use serde_json::{Value, json};
-use tidelog_client::admin::{QuotaListing, QuotaRate};
+use tidelog_client::admin::v1::UserQuota;
+use tidelog_toolkit::admin::{AdminExt as _, QuotaRate};
 use tidelog_toolkit::quotas;
 
 use super::Answer;
@@ -14,7 +15,7 @@ use crate::sessions::Session;
 
 pub(super) async fn list(session: Session, query: Query) -> Answer {
     let listing = query.listing(&["name"])?;
-    let all = session.admin().list_quotas().await?;
+    let all = session.admin().tools().list_quotas().await?;
     let (rows, total) = listing.apply(all.iter(), |quota| &quota.user, |_| 0.0);
     let rows: Vec<_> = rows.into_iter().map(shown).collect();
     Ok(Json(json!({"quotas": rows, "total": total})))
@@ -22,12 +23,12 @@ pub(super) async fn list(session: Session, query: Query) -> Answer {
 
 pub(super) async fn describe(session: Session, PathParts(user): PathParts<String>, query: Query) -> Answer {
     query.allow(&[])?;
-    let all = session.admin().list_quotas().await?;
+    let all = session.admin().tools().list_quotas().await?;
     let of = |user: &str| all.iter().find(|quota| quota.user == user).map(shown);
     Ok(Json(json!({"own": of(&user), "default": of(EVERY_USER)})))
 }
 
-fn shown(quota: &QuotaListing) -> Value {
+fn shown(quota: &UserQuota) -> Value {
     json!({
         "user": quota.user,
         "produce_bytes_per_second": quota.produce_bytes_per_second,

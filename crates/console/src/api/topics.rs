@@ -6,9 +6,9 @@ use axum::Json;
 use axum::http::StatusCode;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use tidelog_client::admin::v1::DescribeHistoryRequest;
 use tidelog_client::admin::{
-    ConfigChange, ConfigSource, HistoryQuery, InvalidName, NewPartitions, PartitionDescription, TopicId,
-    TopicKey,
+    ConfigChange, ConfigSource, InvalidName, NewPartitions, PartitionDescription, TopicId, TopicKey,
 };
 use tidelog_client::{ErrorCode, NewTopic};
 use tidelog_toolkit::reordering;
@@ -46,9 +46,9 @@ pub(super) async fn list(session: Session, query: Query) -> Answer {
     let histories = Histories::fetch(
         &session.admin(),
         &snapshot,
-        HistoryQuery {
+        DescribeHistoryRequest {
             topics,
-            ..HistoryQuery::default()
+            ..DescribeHistoryRequest::default()
         },
     )
     .await;
@@ -158,7 +158,7 @@ pub(super) async fn history(session: Session, PathParts(name): PathParts<String>
     let histories = Histories::fetch(
         &session.admin(),
         &snapshot,
-        HistoryQuery {
+        DescribeHistoryRequest {
             day,
             topics: vec![name],
             groups: Vec::new(),

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use tidelog_client::admin::{TopicDescription, TransactionDescription};
+use tidelog_client::admin::TopicDescription;
+use tidelog_client::admin::v1::Transaction;
+use tidelog_toolkit::admin::{AdminExt as _, each_partition};
 
 use crate::sessions::Session;
 
@@ -30,16 +32,16 @@ impl Holdups {
         if stable_offsets.is_empty() {
             return Self::default();
         }
-        let mut listed = admin.list_transactions(false).await.unwrap_or_default();
+        let mut listed = admin.tools().list_transactions(false).await.unwrap_or_default();
         // A transaction that has ended in between must not look like one without a coordinator.
         let later = admin.held_up_partitions(topic).await.unwrap_or_default();
         stable_offsets.retain(|partition, offset| later.get(partition) == Some(offset));
         listed.sort_by_key(|transaction| transaction.since_ms);
-        let shown = |transaction: &TransactionDescription| {
-            let written = transaction.open.iter().chain(&transaction.owed);
+        let shown = |transaction: &Transaction| {
+            let written = each_partition(&transaction.open).chain(each_partition(&transaction.owed));
             let numbers = written
-                .filter(|one| one.topic.as_str() == topic.name)
-                .map(|one| one.partition.0);
+                .filter(|(name, _)| *name == topic.name)
+                .map(|(_, number)| number);
             let partitions: Vec<_> = numbers
                 .filter(|number| stable_offsets.contains_key(number))
                 .collect();
@@ -47,7 +49,7 @@ impl Holdups {
                 json!({
                     "id": transaction.transactional_id,
                     "since": transaction.since_ms,
-                    "timeout_ms": transaction.timeout.as_millis() as u64,
+                    "timeout_ms": transaction.timeout_ms,
                     "partitions": partitions,
                 })
             })

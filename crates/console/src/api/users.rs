@@ -3,7 +3,8 @@
 use axum::Json;
 use serde_json::{Value, json};
 use tidelog_client::ErrorCode;
-use tidelog_client::admin::{AclRule, TokenListing};
+use tidelog_client::admin::v1::TokenSummary;
+use tidelog_toolkit::admin::AclRule;
 
 use super::Answer;
 use super::input::{MAX_ROWS, PathParts, Query};
@@ -51,7 +52,7 @@ pub(super) async fn describe(session: Session, PathParts(name): PathParts<String
         .get(EVERY_USER)
         .map_or(&[][..], |all| all.rules.as_slice());
     let rules = account.rules.iter().chain(of_all).take(MAX_ROWS).map(rule);
-    let credentials = |all: &[TokenListing]| all.iter().take(MAX_ROWS).map(credential).collect::<Vec<_>>();
+    let credentials = |all: &[TokenSummary]| all.iter().take(MAX_ROWS).map(credential).collect::<Vec<_>>();
     let longest = [
         account.tokens.len(),
         account.access_keys.len(),
@@ -93,6 +94,6 @@ fn rule(rule: &AclRule) -> Value {
     })
 }
 
-fn credential(listing: &TokenListing) -> Value {
+fn credential(listing: &TokenSummary) -> Value {
     json!({"id": listing.id, "expires": listing.expires_ms, "note": listing.note})
 }

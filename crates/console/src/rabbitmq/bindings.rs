@@ -8,6 +8,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Map, Value, json};
 use tidelog_client::admin::BindingEnd;
 use tidelog_client::{Destination, ExchangeBinding};
+use tidelog_toolkit::admin::ExchangesExt as _;
 use tidelog_toolkit::definitions::{BindingEntry, Topology};
 use tidelog_toolkit::exchanges::arguments_from_json;
 
@@ -40,7 +41,7 @@ pub(super) async fn to_exchange(call: Call) -> Answer {
         return send(&call, Vec::new()).await;
     }
     let _turn = call.turn().await;
-    let found = call.routing().bindings_to_exchange(call.name()).await;
+    let found = call.routing().tools().bindings_to_exchange(call.name()).await;
     send(&call, entries(&call, found)?).await
 }
 
@@ -104,7 +105,7 @@ async fn of_both_ends(call: &Call) -> Result<Vec<BindingEntry>, Error> {
             return Ok(vec![BindingEntry::implicit(call.vhost(), call.name())]);
         }
         "q" => call.routing().bindings(BindingEnd::Queue(call.name())).await,
-        "e" => call.routing().bindings_to_exchange(call.name()).await,
+        "e" => call.routing().tools().bindings_to_exchange(call.name()).await,
         _ => return Err(Error::missing()),
     };
     let mut all = entries(call, found)?;

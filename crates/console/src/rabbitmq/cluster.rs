@@ -8,9 +8,10 @@ use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use serde_json::{Value, json};
 use tidelog_client::ErrorCode;
-use tidelog_client::admin::{AclOperation, BrokerDescription, BrokerReport};
+use tidelog_client::admin::{BrokerDescription, BrokerReport};
+use tidelog_toolkit::admin::{AdminExt as _, non_empty};
 use tidelog_toolkit::definitions::{PRODUCT, RABBITMQ_VERSION};
-use tidelog_types::TroubleKind;
+use tidelog_types::{AclOperation, TroubleKind};
 
 use super::call::Call;
 use super::error::{Answer, Error};
@@ -73,15 +74,15 @@ pub(super) async fn name(call: Call) -> Answer {
 }
 
 pub(super) async fn whoami(call: Call) -> Answer {
-    let rights = call.session.admin().own_rights(None, None).await?;
-    let tag = if rights.cluster.contains(&AclOperation::Alter) {
+    let rights = call.session.admin().tools().own_rights(None, None).await?;
+    let tag = if rights.cluster.contains(&(AclOperation::Alter as i32)) {
         "administrator"
-    } else if rights.cluster.contains(&AclOperation::Describe) {
+    } else if rights.cluster.contains(&(AclOperation::Describe as i32)) {
         "monitoring"
     } else {
         "management"
     };
-    call.show(json!({"name": rights.user.as_deref().unwrap_or("guest"), "tags": [tag]}))
+    call.show(json!({"name": non_empty(rights.user.as_str()).unwrap_or("guest"), "tags": [tag]}))
 }
 
 pub(super) async fn feature_flags(call: Call) -> Answer {

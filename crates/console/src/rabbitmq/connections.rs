@@ -3,7 +3,8 @@
 use std::net::SocketAddr;
 
 use serde_json::{Value, json};
-use tidelog_client::admin::ConnectionListing;
+use tidelog_toolkit::admin::AdminExt as _;
+use tidelog_types::ConnectionListing;
 
 use super::call::Call;
 use super::error::{Answer, Error};
@@ -30,7 +31,7 @@ pub(super) async fn describe(call: Call) -> Answer {
 
 /// Returns the open AMQP connections at the brokers that respond.
 pub(super) async fn open(call: &Call) -> Result<Vec<ConnectionListing>, Error> {
-    let lists = call.session.admin().list_connections().await?;
+    let lists = call.session.admin().tools().list_connections().await?;
     let is_shown = |one: &ConnectionListing| {
         let vhost = one.vhost.as_deref();
         vhost.is_some_and(|vhost| call.scope().is_none_or(|chosen| chosen == vhost))

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use tidelog_client::admin::{VhostQueue, VhostQueueFigures};
+use tidelog_client::admin::v1::{VhostQueue, VhostQueueFigures};
+use tidelog_toolkit::admin::ExchangesExt as _;
 use tidelog_toolkit::definitions::ROOT;
 
 use super::error::Error;
@@ -26,7 +27,7 @@ pub(super) async fn count(session: &Session, queues: Vec<VhostQueue>) -> Result<
 /// Like [`count`], but returns `None` if a sum would be too low, or takes long.
 pub(super) async fn count_for_sums(session: &Session, queues: Vec<VhostQueue>) -> Option<Vec<VhostQueue>> {
     let counted = count_within(SUM_TIMEOUT, session, queues).await.ok();
-    counted.filter(|all| !all.iter().any(|queue| queue.is_unavailable))
+    counted.filter(|all| !all.iter().any(|queue| queue.unavailable))
 }
 
 async fn count_within(
@@ -41,27 +42,39 @@ async fn count_within(
             "the queues could not be counted in time; ask for one page, or add disable_stats=true",
         )
     };
-    let counted = tokio::time::timeout(limit, routing.count_queues(&names)).await;
+    let counted = tokio::time::timeout(limit, routing.tools().count_queues(&names)).await;
     Ok(counted.map_err(late)??)
 }
 
 pub(super) fn sum<'a>(queues: impl IntoIterator<Item = &'a VhostQueue>) -> VhostQueueFigures {
     let mut sum = VhostQueueFigures::default();
     for figures in queues.into_iter().filter_map(|queue| queue.figures) {
-        sum += figures;
+        add(&mut sum, figures);
     }
     sum
+}
+
+pub(super) fn add(sum: &mut VhostQueueFigures, other: VhostQueueFigures) {
+    sum.available += other.available;
+    sum.acquired += other.acquired;
+    sum.delayed += other.delayed;
+    sum.dead += other.dead;
+    sum.incoming += other.incoming;
+    sum.delivered += other.delivered;
+    sum.accepted += other.accepted;
+    sum.incoming_rate += other.incoming_rate;
+    sum.delivered_rate += other.delivered_rate;
+    sum.accepted_rate += other.accepted_rate;
 }
 
 /// Adds the counts to an object. No consumer can take a delayed or dead message, so `messages`
 /// leaves those out, and an autoscaler starts no consumer for them.
 pub(super) fn add_counts(object: &mut Value, figures: &VhostQueueFigures) {
-    let counts = figures.counts;
-    object["messages"] = json!(counts.available + counts.acquired);
-    object["messages_ready"] = json!(counts.available);
-    object["messages_unacknowledged"] = json!(counts.acquired);
-    object["messages_delayed"] = json!(counts.delayed);
-    object["messages_dead"] = json!(counts.dead);
+    object["messages"] = json!(figures.available + figures.acquired);
+    object["messages_ready"] = json!(figures.available);
+    object["messages_unacknowledged"] = json!(figures.acquired);
+    object["messages_delayed"] = json!(figures.delayed);
+    object["messages_dead"] = json!(figures.dead);
 }
 
 pub(super) fn add_rates(object: &mut Value, figures: &VhostQueueFigures) {

@@ -7,7 +7,9 @@ use axum::response::IntoResponse;
 use futures::{StreamExt, TryStreamExt, stream};
 use serde_json::{Value, json};
 use tidelog_client::QueueDeclaration;
-use tidelog_client::admin::{QueueConsumer, VhostQueue};
+use tidelog_client::admin::QueueConsumer;
+use tidelog_client::admin::v1::VhostQueue;
+use tidelog_toolkit::admin::{ExchangesExt as _, arguments_of, non_empty};
 use tidelog_toolkit::definitions::{Names, ROOT};
 use tidelog_toolkit::exchanges::{arguments_from_json, arguments_json};
 
@@ -51,7 +53,7 @@ fn check_counted(queue: &VhostQueue) -> Result<(), Error> {
     let name = &queue.name;
     let error = match queue.figures {
         Some(_) => return Ok(()),
-        None if queue.is_unavailable => ApiError::unavailable(format!(
+        None if queue.unavailable => ApiError::unavailable(format!(
             "queue {name} cannot be counted now; retry, or see `tidelog queue describe`"
         )),
         None => ApiError::forbidden(&format!(
@@ -95,7 +97,7 @@ pub(super) async fn delete(call: Call) -> Answer {
     let (if_unused, if_empty) = (call.flag("if-unused")?, call.flag("if-empty")?);
     let (name, existed) = (call.name().to_owned(), find(&call).await?.is_some());
     // A missing queue may be an exclusive one, and the cluster then gives that reason.
-    call.change(async move |routing| routing.delete_queue(&name, if_unused, if_empty).await)
+    call.change(async move |routing| routing.tools().delete_queue(&name, if_unused, if_empty).await)
         .await?;
     existed
         .then(|| StatusCode::NO_CONTENT.into_response())
@@ -105,7 +107,7 @@ pub(super) async fn delete(call: Call) -> Answer {
 pub(super) async fn purge(call: Call) -> Answer {
     let name = call.name().to_owned();
     match call
-        .change(async move |routing| routing.purge_queue(&name).await)
+        .change(async move |routing| routing.tools().purge_queue(&name).await)
         .await
     {
         Err(error) if error.is_missing() => Err(Error::missing()),
@@ -129,6 +131,7 @@ pub(super) async fn consumers(call: Call) -> Answer {
 async fn find(call: &Call) -> Result<Option<VhostQueue>, Error> {
     Ok(call
         .routing()
+        .tools()
         .count_queues(&[call.name().to_owned()])
         .await?
         .pop())
@@ -151,18 +154,18 @@ fn queue_json(names: &Names, broker: Option<u32>, queue: &VhostQueue) -> Value {
     shown["type"] = json!(queue.kind);
     shown["node"] = json!(broker.map(node_name));
     shown["exclusive"] = json!(false);
-    shown["state"] = json!(if queue.is_unavailable { "down" } else { "running" });
+    shown["state"] = json!(if queue.unavailable { "down" } else { "running" });
     shown["consumers"] = json!(queue.consumer_count);
-    shown["effective_policy_definition"] = arguments_json(&queue.policy_definition).into();
+    shown["effective_policy_definition"] = arguments_json(&arguments_of(&queue.policy_definition)).into();
     for (field, policy) in [
         ("policy", &queue.policy),
         ("operator_policy", &queue.operator_policy),
     ] {
-        if let Some(name) = policy {
+        if let Some(name) = non_empty(policy) {
             shown[field] = json!(name);
         }
     }
-    if queue.kind == "quorum" && !queue.are_configs_hidden {
+    if queue.kind == "quorum" && !queue.configs_hidden {
         // NServiceBus checks for the number by which its policy means no limit.
         let wanted = shown["effective_policy_definition"]["delivery-limit"].as_u64();
         let limit = queue

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use serde_json::{Value, json};
-use tidelog_client::admin::VhostQueueFigures;
+use tidelog_client::admin::v1::VhostQueueFigures;
 use tidelog_toolkit::definitions::Definitions;
 
 use super::call::{Call, Fields};
@@ -59,7 +59,7 @@ async fn rows(call: &Call) -> Result<Vec<Row>, Error> {
         let sums = sums.insert(HashMap::<String, VhostQueueFigures>::new());
         for queue in &counted {
             let vhost = topology.names.place_of(queue).0.to_owned();
-            *sums.entry(vhost).or_default() += queue.figures.unwrap_or_default();
+            figures::add(sums.entry(vhost).or_default(), queue.figures.unwrap_or_default());
         }
     }
     let sum = |name: &str| Some(sums.as_ref()?.get(name).copied().unwrap_or_default());

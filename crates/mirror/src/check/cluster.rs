@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use tidelog_client::Admin;
+use tidelog_toolkit::admin::AdminExt as _;
 use tidelog_types::{GroupId, UserName};
 
 use super::finding::{Remarks, Severity};
@@ -42,11 +43,12 @@ pub(super) async fn check(admin: &Admin, source: &mut Source, selection: &Select
     }
     // An open cluster has no users.
     let here: BTreeSet<_> = admin
+        .tools()
         .list_users()
         .await
         .into_iter()
         .flatten()
-        .map(|user| user.name)
+        .map(|user| user.user)
         .collect();
     for user in all
         .seen("users", source.users().await)

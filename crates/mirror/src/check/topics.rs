@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
 use tidelog_client::Admin;
+use tidelog_toolkit::admin::AdminExt as _;
 use tidelog_types::{ErrorCode, PartitionIndex, TopicName, TopicPartition};
 
 use super::finding::{Remarks, Severity};
@@ -88,8 +89,8 @@ async fn configs(
     all: &mut Remarks,
 ) -> Result<()> {
     let mut copies = BTreeMap::new();
-    for mirror in admin.list_mirrors(None).await?.0 {
-        let (_, own) = admin.list_mirrors(Some(&mirror.name)).await?;
+    for mirror in admin.tools().list_mirrors(None).await?.0 {
+        let (_, own) = admin.tools().list_mirrors(Some(&mirror.name)).await?;
         copies.extend(own.into_iter().map(|copy| (copy.name, copy.source_topic_id)));
     }
     let found = source
@@ -241,7 +242,12 @@ async fn disks(admin: &Admin, size_bytes: u64, all: &mut Remarks) -> Result<()> 
             free_bytes / MIB
         );
         // A bucket takes the history of the topics that are not compacted.
-        let severity = if admin.list_restore_points().await.is_ok_and(|all| !all.is_empty()) {
+        let severity = if admin
+            .tools()
+            .list_restore_points()
+            .await
+            .is_ok_and(|all| !all.is_empty())
+        {
             Severity::Changes
         } else {
             Severity::Blocks

@@ -6,10 +6,12 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use serde_json::{Map, Value};
-use tidelog_client::admin::{ExchangeDescription, VhostQueue};
+use tidelog_client::admin::ExchangeDescription;
+use tidelog_client::admin::v1::VhostQueue;
 use tidelog_client::{Destination, ExchangeBinding};
 
 use super::entries::{BindingEntry, DestinationKind, ExchangeEntry, QueueEntry, is_built_in};
+use crate::admin::arguments_of;
 use crate::exchanges::arguments_json;
 
 /// The vhost without a prefix.
@@ -100,7 +102,7 @@ impl Names {
 
     pub fn queue(&self, queue: &VhostQueue) -> QueueEntry {
         let ((vhost, name), declared) = (self.place_of(queue), queue.declaration.as_ref());
-        let mut arguments = declared.map_or_default(|own| arguments_json(&own.arguments));
+        let mut arguments = declared.map_or_default(|own| arguments_json(&arguments_of(&own.arguments)));
         arguments.insert("x-queue-type".to_owned(), queue.kind.as_str().into());
         QueueEntry {
             name: name.to_owned(),
@@ -174,15 +176,22 @@ fn prefix_of(full: &str) -> &str {
 
 #[cfg(test)]
 mod tests {
-    use tidelog_client::QueueDeclaration;
+    use tidelog_client::admin::v1::QueueDeclaration;
 
     use super::*;
 
     fn declared(full: &str, vhost: &str, name: &str) -> VhostQueue {
-        let mut queue = VhostQueue::default();
-        (queue.name, queue.vhost) = (full.to_owned(), vhost.to_owned());
-        queue.declaration = Some(QueueDeclaration::new(name));
-        queue
+        let declaration = QueueDeclaration {
+            name: name.to_owned(),
+            durable: true,
+            ..Default::default()
+        };
+        VhostQueue {
+            name: full.to_owned(),
+            vhost: vhost.to_owned(),
+            declaration: Some(declaration),
+            ..Default::default()
+        }
     }
 
     fn ends(names: &Names, source: &str, queue: &str) -> Option<String> {

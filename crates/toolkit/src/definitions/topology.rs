@@ -2,11 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use tidelog_client::admin::{ExchangeDescription, Exchanges, VhostQueue};
+use tidelog_client::admin::v1::VhostQueue;
+use tidelog_client::admin::{ExchangeDescription, Exchanges};
 use tidelog_client::{Admin, Result};
 
 use super::entries::{BindingEntry, ExchangeEntry, PolicyEntry};
 use super::names::{Names, ROOT};
+use crate::admin::ExchangesExt as _;
 
 /// The things that the caller may describe. A list of `/` leaves out those of other vhosts.
 pub struct Topology {
@@ -25,8 +27,11 @@ impl Topology {
     pub async fn read(admin: &Admin, vhost: Option<&str>) -> Result<Self> {
         let scope = vhost.unwrap_or(ROOT);
         let (routing, mut names) = (admin.exchanges(scope), Names::within(scope));
-        let (mut queues, mut exchanges, policies) =
-            tokio::try_join!(routing.list_queues(), routing.list(), policies(admin, vhost))?;
+        let (mut queues, mut exchanges, policies) = tokio::try_join!(
+            routing.tools().list_queues(),
+            routing.list(),
+            policies(admin, vhost)
+        )?;
         let sns_topics = exchanges.extract_if(.., |one| one.exchange.kind == "sns");
         let sns_topics = sns_topics.map(|one| one.exchange.name).collect();
         for queue in &queues {
@@ -77,7 +82,7 @@ impl Topology {
 
     /// Reads the bindings, without those of the default exchange.
     pub async fn bindings(&self) -> Result<Vec<BindingEntry>> {
-        let all = self.routing.all_bindings().await?.into_iter();
+        let all = self.routing.tools().all_bindings().await?.into_iter();
         Ok(all
             .filter(|one| !self.sns_topics.contains(&one.source))
             .filter_map(|one| self.names.binding(&one))

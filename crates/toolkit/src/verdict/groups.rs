@@ -6,11 +6,14 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use tidelog_client::Admin;
-use tidelog_client::admin::{ClusterDescription, GroupLoad, RetentionRisk, TopicLag};
+use tidelog_client::admin::ClusterDescription;
+use tidelog_client::admin::v1::{GroupLoad, TopicLag};
+use tidelog_types::RetentionRisk;
 use tidelog_types::printable::Printable;
 
 use super::{HealthFinding, MAX_NAMES, counted, first_names, sentence};
 use crate::FindingKind;
+use crate::admin::{AdminExt as _, progress_of};
 use crate::lag::{lag_of, skips_text};
 use crate::units::rough_duration;
 
@@ -24,7 +27,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 pub async fn loads(admin: &Admin, cluster: &ClusterDescription) -> Vec<GroupLoad> {
     let admin = admin.clone().timeout(TIMEOUT);
     let live = cluster.brokers.iter().filter(|broker| broker.alive);
-    let loads = join_all(live.map(|broker| admin.describe_load(&broker.address))).await;
+    let loads = join_all(live.map(|broker| admin.tools().describe_load(&broker.address))).await;
     loads.into_iter().flatten().flat_map(|load| load.groups).collect()
 }
 
@@ -59,7 +62,7 @@ pub fn findings(groups: &[GroupLoad]) -> Vec<HealthFinding> {
             )
         }),
     );
-    let is_unused = |topic: &TopicLag| topic.progress.risk == Some(RetentionRisk::Unused);
+    let is_unused = |topic: &TopicLag| progress_of(topic).risk == Some(RetentionRisk::Unused);
     let unused: Vec<_> = groups
         .iter()
         .filter(|group| group.members == 0 && group.topics.iter().any(is_unused))
@@ -119,7 +122,7 @@ fn beyond_end(group: &GroupLoad, topic: &TopicLag, _: i64) -> Option<HealthFindi
 }
 
 fn lost(group: &GroupLoad, topic: &TopicLag, now_ms: i64) -> Option<HealthFinding> {
-    let (id, name, progress) = (Printable(&group.group_id), &topic.topic, &topic.progress);
+    let (id, name, progress) = (Printable(&group.group_id), &topic.topic, progress_of(topic));
     let effect = if topic.lost > 0 && progress.risk != Some(RetentionRisk::Unused) {
         format!(
             "topic {name} deleted {} before group {id} read them",
@@ -142,11 +145,8 @@ fn lost(group: &GroupLoad, topic: &TopicLag, now_ms: i64) -> Option<HealthFindin
 }
 
 fn stuck(group: &GroupLoad, topic: &TopicLag, now_ms: i64) -> Option<HealthFinding> {
-    let oldest = topic
-        .progress
-        .oldest
-        .as_ref()
-        .filter(|_| topic.progress.is_stuck)?;
+    let progress = progress_of(topic);
+    let oldest = progress.oldest.filter(|_| progress.is_stuck)?;
     let (id, age) = (
         Printable(&group.group_id),
         rough_duration(now_ms - oldest.appended_ms),
@@ -176,7 +176,7 @@ fn at_risk(group: &GroupLoad, topic: &TopicLag, now_ms: i64) -> Option<HealthFin
         &topic.topic,
         counted(topic.lag, "record"),
     );
-    Some(match topic.progress.risk? {
+    Some(match progress_of(topic).risk? {
         RetentionRisk::Unused => return None,
         RetentionRisk::Held { until_ms } => finding(
             FindingKind::GroupHoldsRetention,

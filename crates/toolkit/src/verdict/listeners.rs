@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use tidelog_client::Admin;
-use tidelog_client::admin::ClusterDescription;
+use tidelog_client::admin::v1::DescribeBrokerRequest;
+use tidelog_client::admin::{ClusterDescription, Route};
 
 use super::{Figures, HealthFinding, Severity};
 use crate::FindingKind;
@@ -32,7 +33,11 @@ pub async fn describe(admin: &Admin, cluster: &ClusterDescription, figures: &Fig
     {
         let (admin, broker) = (admin.clone(), broker.clone());
         requests.push(async move {
-            let own = admin.describe_listeners(&broker.address).await.ok()?;
+            let own = admin
+                .call(Route::Broker(&broker.address), DescribeBrokerRequest {})
+                .await
+                .ok()?
+                .listener_connections;
             (!own.is_empty()).then_some((broker.broker_id, own))
         });
     }

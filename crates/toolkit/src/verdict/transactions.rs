@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
-use tidelog_client::admin::{ClusterDescription, HangingTransaction, QueueSummary};
+use tidelog_client::admin::v1::HangingTransaction;
+use tidelog_client::admin::{ClusterDescription, QueueSummary};
 use tidelog_client::{Admin, ErrorKind};
 use tidelog_types::Printable;
 
 use super::{HealthFinding, MAX_NAMES, first_names, sentence};
 use crate::FindingKind;
+use crate::admin::AdminExt as _;
 
 /// The first feature level that has transactions.
 const FEATURE_LEVEL: u32 = 4;
@@ -21,14 +23,14 @@ pub async fn findings(admin: &Admin, cluster: &ClusterDescription) -> Vec<Health
         return Vec::new();
     }
     let admin = admin.clone().timeout(TIMEOUT);
-    let mut hanging = match admin.list_hanging_transactions().await {
+    let mut hanging = match admin.tools().list_hanging_transactions().await {
         Ok(hanging) if hanging.is_empty() => return Vec::new(),
         Ok(hanging) => hanging,
         Err(error) if error.kind() == ErrorKind::Unsupported => return Vec::new(),
         Err(error) => return vec![not_checked(error.message())],
     };
     // The oldest transaction of a partition comes first, and is the one that readers wait for.
-    hanging.dedup_by(|next, kept| next.partition == kept.partition);
+    hanging.dedup_by(|next, kept| (&next.topic, next.partition) == (&kept.topic, kept.partition));
     let queues = admin.list_queues(None).await.unwrap_or_default();
     let mut found: Vec<_> = hanging
         .iter()
@@ -53,10 +55,13 @@ pub async fn findings(admin: &Admin, cluster: &ClusterDescription) -> Vec<Health
 }
 
 fn hangs(hanging: &HangingTransaction, queues: &[QueueSummary]) -> HealthFinding {
-    let (partition, offset) = (&hanging.partition, hanging.first_offset);
+    let (partition, offset) = (
+        format!("{}-{}", hanging.topic, hanging.partition),
+        hanging.first_offset,
+    );
     let held_up = queues
         .iter()
-        .filter(|queue| queue.topics.iter().any(|topic| topic == partition.topic.as_str()));
+        .filter(|queue| queue.topics.contains(&hanging.topic));
     let names = held_up
         .clone()
         .map(|queue| format!("queue \"{}\"", Printable(&queue.name)));

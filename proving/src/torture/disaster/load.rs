@@ -12,6 +12,7 @@ use tidelog_client::{Client, NewQueue, NewTopic, OffsetAt, OffsetReset, Record};
 use tidelog_tests::retry::TIMEOUT;
 use tidelog_tests::steps::backup::number;
 use tidelog_tests::wait;
+use tidelog_toolkit::admin::AdminExt as _;
 use tokio::time::{sleep, timeout};
 
 use super::contents::visit;
@@ -164,7 +165,7 @@ pub(super) async fn finish(client: &Client) -> Result<Findings> {
     let (admin, mut found) = (client.admin(), Findings::default());
     let _successor = client.transactions(COPIER).build().await?;
     wait::until("the restored transactions to end (T5)", TIMEOUT, async || {
-        let open = admin.list_transactions(false).await?;
+        let open = admin.tools().list_transactions(false).await?;
         let held_up = admin
             .held_up_partitions(&admin.describe_topic(OUTPUT).await?)
             .await?;

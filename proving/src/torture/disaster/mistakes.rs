@@ -11,6 +11,7 @@ use tidelog_tests::retry::{TIMEOUT, insist};
 use tidelog_tests::steps::backup::send;
 use tidelog_tests::steps::bucket::{create_evicting, read_back};
 use tidelog_tests::wait;
+use tidelog_toolkit::admin::AdminExt as _;
 
 use super::history::now_ms;
 use super::wait_whole_point;
@@ -43,6 +44,7 @@ pub(super) async fn undo(nemesis: &mut Nemesis, client: &Client, random: &mut St
         let restore = wait::until("the topic to come back", TIMEOUT, async || {
             Ok(client
                 .admin()
+                .tools()
                 .restore_topic_from_bucket(topic, &copy, at_ms, false)
                 .await?)
         });

@@ -24,6 +24,7 @@ use tidelog_tests::bucket::StoreFault;
 use tidelog_tests::cluster::Cluster;
 use tidelog_tests::retry::{TIMEOUT, insist};
 use tidelog_tests::wait;
+use tidelog_toolkit::admin::AdminExt as _;
 
 use self::history::{History, now_ms};
 use super::bucket::INTERVAL;
@@ -94,12 +95,12 @@ pub(super) async fn run(
             .with_context(|| format!("B4 and B6, at {cut_ms}"))?;
         restored.push(found.input.len());
         insist("resuming retention", || async {
-            client.admin().resume_retention().await
+            client.admin().tools().resume_retention().await
         })
         .await?;
         wait_whole_point(nemesis.cluster(), &client).await?;
         if times.len() < RESTORES {
-            let mut points = client.admin().list_restore_points().await?;
+            let mut points = client.admin().tools().list_restore_points().await?;
             points.retain(|one| {
                 one.is_whole && (began_ms..times[0]).contains(&one.time_ms) && !times.contains(&one.time_ms)
             });

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tidelog_tests::clocks::WrongClocks;
 use tidelog_tests::steps::backup::{consume, create, run_json};
+use tidelog_toolkit::admin::AdminExt as _;
 
 use super::*;
 
@@ -68,7 +69,7 @@ async fn refill_with_cut_packs_is_refused_and_destroys_nothing() -> Result<()> {
 
 /// Waits for a point that began after this call, whether it is whole or not.
 async fn two_more_points(client: &Client) -> Result<()> {
-    let count = async || anyhow::Ok(client.admin().list_restore_points().await?.len());
+    let count = async || anyhow::Ok(client.admin().tools().list_restore_points().await?.len());
     let wanted = count().await? + 2;
     wait::until("two more restore points", TIMEOUT, async || {
         ensure!(count().await? >= wanted);
@@ -144,7 +145,7 @@ async fn unfinished_copy_keeps_its_point_and_outlasts_a_recovery() -> Result<()>
     without_history(cluster);
     let client = start(cluster).await?;
     wait::until("the history to pass", TIMEOUT, async || {
-        let points = client.admin().list_restore_points().await?;
+        let points = client.admin().tools().list_restore_points().await?;
         ensure!(points.iter().all(|one| format!("@{}", one.time_ms) != later));
         Ok(())
     })
@@ -255,9 +256,9 @@ async fn one_broker_with_a_long_history_keeps_it_also_while_it_is_down() -> Resu
     .await?;
     let (at, admin) = (point_time(&site.cluster)?, site.client.admin());
     site.cluster.broker(3).stop().await?;
-    let wanted = admin.list_restore_points().await?.len() + 15;
+    let wanted = admin.tools().list_restore_points().await?.len() + 15;
     wait::until("more points than the shortest history has", TIMEOUT, async || {
-        let points = admin.list_restore_points().await?;
+        let points = admin.tools().list_restore_points().await?;
         ensure!(points.len() >= wanted && points.iter().any(|one| format!("@{}", one.time_ms) == at));
         Ok(())
     })

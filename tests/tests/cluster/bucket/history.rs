@@ -1,6 +1,7 @@
 //! Mistakes and losses that the bucket's history undoes (R37, R39).
 
 use tidelog_tests::steps::backup::{create, run_json};
+use tidelog_toolkit::admin::AdminExt as _;
 
 use super::*;
 
@@ -245,6 +246,7 @@ async fn point_that_is_behind_hides_no_whole_one() -> Result<()> {
         ensure!(
             client
                 .admin()
+                .tools()
                 .list_restore_points()
                 .await?
                 .last()

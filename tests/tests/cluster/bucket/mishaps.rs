@@ -6,6 +6,7 @@ use tidelog_tests::clocks::WrongClocks;
 use tidelog_tests::cluster::Broker;
 use tidelog_tests::secure;
 use tidelog_tests::steps::backup::count;
+use tidelog_toolkit::admin::AdminExt as _;
 
 use super::*;
 
@@ -79,7 +80,7 @@ async fn claim_of_an_emptied_bucket_uploads_whole_logs_again() -> Result<()> {
     // A point that is under way would hide a single deletion.
     wait::until("the cluster to stop and be claimed", TIMEOUT, async || {
         let _ = std::fs::remove_dir_all(folder.join("points"));
-        ensure!(client.admin().claim_bucket().await?, "it has not stopped");
+        ensure!(client.admin().tools().claim_bucket().await?, "it has not stopped");
         Ok(())
     })
     .await?;

@@ -10,6 +10,7 @@ use tidelog_tests::sqs::LISTEN;
 use tidelog_tests::sqs::client::{SqsClient, topic_arn, url};
 use tidelog_tests::steps::backup::{dir, start_recovered, take_both};
 use tidelog_tests::steps::schemas::register;
+use tidelog_toolkit::admin::AdminExt as _;
 
 use super::*;
 
@@ -37,11 +38,12 @@ async fn empty_brokers_restore_a_secure_cluster_by_one_flag() -> Result<()> {
     secure::create_user(&old, "sns", &[("all", "topic:sns-*"), ("all", "group:sns-*")])?;
     let key = client
         .admin()
+        .tools()
         .create_access_key("sns", Duration::from_hours(1), "")
         .await?;
     let sns_of = |cluster: &Cluster| {
         let mut sns = SqsClient::of(cluster)?;
-        sns.log_in(&key.listing.id, key.secret.expose());
+        sns.log_in(&key.listing.id, &key.secret);
         anyhow::Ok(sns)
     };
     let subscription = create_sns_topic(&sns_of(&old)?).await?;
@@ -155,7 +157,7 @@ async fn drill_changes_nothing_of_production() -> Result<()> {
 async fn r38_superseded_cluster_uploads_nothing_until_it_claims() -> Result<()> {
     let mut site = Site::start(1).await?;
     wait_point(&site.cluster)?;
-    assert!(!site.client.admin().claim_bucket().await?);
+    assert!(!site.client.admin().tools().claim_bucket().await?);
     let mut successor = site.store.prepare(1, &[])?;
     site.cluster.kill_all()?;
     site.store.recover(&successor, &[])?;

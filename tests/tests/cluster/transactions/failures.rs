@@ -12,6 +12,7 @@ use tidelog_tests::program::{Program, refused, stderr};
 use tidelog_tests::scenario::in_sync;
 use tidelog_tests::steps::transactions::{TIMEOUT, becomes, instance, read, record, run, start, words};
 use tidelog_tests::wait;
+use tidelog_toolkit::admin::AdminExt as _;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn open_and_aborted_transactions_survive_restarts_and_moves() -> Result<()> {
@@ -47,8 +48,8 @@ async fn open_and_aborted_transactions_survive_restarts_and_moves() -> Result<()
     cluster.broker(other).kill()?;
     open.commit().await?;
     becomes(&client, "wide", &["first", "second"]).await?;
-    let owed = client.admin().describe_transaction("writer").await?.owed;
-    ensure!(owed.iter().any(|one| one.topic.as_str() == "narrow"), "{owed:?}");
+    let owed = client.admin().tools().describe_transaction("writer").await?.owed;
+    ensure!(owed.iter().any(|one| one.topic == "narrow"), "{owed:?}");
     writer.send_all([record("wide", "third")]).await?;
     cluster.broker(other).start()?;
     becomes(&client, "narrow", &["first", "second"]).await
@@ -141,7 +142,7 @@ async fn operator_ends_a_transaction_whose_marker_was_lost() -> Result<()> {
     cluster.broker(replicas[1]).stop().await?;
     open.commit().await?;
     wait::until("the marker", TIMEOUT, async || {
-        ensure!(client.admin().list_transactions(false).await?.is_empty());
+        ensure!(client.admin().tools().list_transactions(false).await?.is_empty());
         Ok(())
     })
     .await?;

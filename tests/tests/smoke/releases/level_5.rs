@@ -11,6 +11,7 @@ use tidelog_tests::secure::ADMIN;
 use tidelog_tests::steps::queues::HOUR;
 use tidelog_tests::stored::{self, SHOP, StoredCluster};
 use tidelog_tests::{amqp, wait};
+use tidelog_toolkit::admin::AdminExt as _;
 
 pub(super) async fn work_goes_on(stored: &StoredCluster, client: &Client) -> Result<()> {
     let admin = client.admin();
@@ -28,8 +29,8 @@ pub(super) async fn work_goes_on(stored: &StoredCluster, client: &Client) -> Res
     assert!(again.is_duplicate);
 
     let broker = &stored.cluster.brokers()[0];
-    let token = admin.create_token(ADMIN, HOUR, "").await?;
-    let registry = Api::of_registry(broker)?.with_token(token.token.expose());
+    let token = admin.tools().create_token(ADMIN, HOUR, "").await?;
+    let registry = Api::of_registry(broker)?.with_token(&token.secret);
     let config = wait::until("the new token", READY, async || {
         registry.get("config/sales-value")
     });

@@ -17,6 +17,7 @@ use tidelog_tests::stored::{
     self, CLASSIC_GROUP, CLICKS, COMMITTED, IMPORTED, LEASED_GROUP, PASSWORD, STOPPED_GROUPS, StoredCluster,
 };
 use tidelog_tests::{amqp, wait};
+use tidelog_toolkit::admin::AdminExt as _;
 use tokio::time::timeout;
 
 pub(super) async fn work_goes_on(stored: &StoredCluster, client: &Client) -> Result<()> {
@@ -67,6 +68,7 @@ pub(super) async fn history_is_readable(stored: &StoredCluster, client: &Client)
     let (admin, manifest) = (client.admin(), &stored.manifest);
     let point_ms = manifest.point_ms.context("the point's time")?;
     admin
+        .tools()
         .restore_topic_from_bucket("prices", "prices-again", point_ms, false)
         .await?;
     let found = stored::topic(&admin, "prices-again").await?;

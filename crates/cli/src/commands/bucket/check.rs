@@ -3,6 +3,8 @@
 use anyhow::{Result, ensure};
 use clap::Args;
 use serde::Serialize;
+use tidelog_client::admin::Route;
+use tidelog_client::admin::v1::CheckBucketRequest;
 use tidelog_types::plural;
 
 use crate::args::ConnectFlags;
@@ -25,15 +27,17 @@ struct BrokerCheck {
 }
 
 pub(super) async fn run(flags: &Flags) -> Result<()> {
-    let checks = flags.connect.admin().await?.check_bucket().await?;
+    let admin = flags.connect.admin().await?;
+    let mut checks = admin.call(Route::Any, CheckBucketRequest {}).await?.brokers;
+    checks.sort_by_key(|check| check.broker_id);
     let text = "no broker has registered yet; run `tidelog cluster health --wait 1m` first";
     ensure!(!checks.is_empty(), Failure::new(Exit::Unhealthy, text));
     let checks: Vec<_> = checks
         .into_iter()
-        .map(|(broker_id, result)| BrokerCheck {
-            broker_id,
-            took_ms: result.as_ref().ok().map(|took| took.as_millis() as u64),
-            error: result.err(),
+        .map(|check| BrokerCheck {
+            broker_id: check.broker_id,
+            took_ms: check.failure.is_none().then_some(check.took_ms),
+            error: check.failure,
         })
         .collect();
     output::show(flags.output.output, &checks, |_| {

@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 use clap::Args;
+use tidelog_toolkit::admin::AdminExt as _;
 
 use crate::args::ConnectFlags;
 use crate::commands::confirm::{self, ConfirmFlag};
@@ -24,7 +25,7 @@ pub(super) fn run(flags: &Flags) -> Result<()> {
         "Claim the bucket? A copy or a successor of this cluster stops. Its restore points stay for bucket.history.",
     )?;
     run_interruptible(Effect::Changes, async {
-        let claimed = flags.connect.admin().await?.claim_bucket().await?;
+        let claimed = flags.connect.admin().await?.tools().claim_bucket().await?;
         let sentence = if claimed {
             "claimed the bucket; uploads go on after the next restore point"
         } else {

@@ -6,6 +6,7 @@ use anyhow::Result;
 use clap::Args;
 use serde::Serialize;
 use tidelog_broker_server::restore::Query;
+use tidelog_toolkit::admin::AdminExt as _;
 use tidelog_types::{ClusterId, plural};
 use uuid::Uuid;
 
@@ -50,7 +51,7 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
             .history()
             .await?
     } else {
-        flags.connect.admin().await?.list_restore_points().await?
+        flags.connect.admin().await?.tools().list_restore_points().await?
     };
     let shown = points.into_iter().map(|point| ShownPoint {
         point_ms: point.time_ms,

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use anyhow::Result;
 use clap::Args;
 use serde_json::json;
+use tidelog_toolkit::admin::AdminExt as _;
 use tidelog_toolkit::moment::moment;
 use tidelog_types::plural;
 
@@ -46,7 +47,9 @@ pub(crate) struct RefillFlags {
 
 pub(super) async fn restore(flags: &RestoreFlags) -> Result<()> {
     let (admin, topic, name) = (flags.connect.admin().await?, &flags.topic, &flags.name);
-    let copy = admin.restore_topic_from_bucket(topic, name, flags.at, flags.accept_loss);
+    let copy = admin
+        .tools()
+        .restore_topic_from_bucket(topic, name, flags.at, flags.accept_loss);
     let copy = reporting(copy, || format!("copying {topic} within the bucket")).await?;
     for partition in &copy.incomplete {
         crate::report!("warning: {name}-{partition} lacks records that the bucket does not have");
@@ -82,7 +85,7 @@ pub(super) async fn refill(flags: &RefillFlags) -> Result<()> {
     topics.sort_by_key(|topic| !topic.starts_with("__"));
     let (mut ends, mut failure) = (BTreeMap::new(), None);
     for topic in &topics {
-        match reporting(admin.refill_from_bucket(topic, flags.accept_loss), || {
+        match reporting(admin.tools().refill_from_bucket(topic, flags.accept_loss), || {
             format!("refilling {topic}")
         })
         .await

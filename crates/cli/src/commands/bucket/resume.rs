@@ -4,6 +4,7 @@ use anyhow::{Result, ensure};
 use bytesize::ByteSize;
 use clap::Args;
 use serde_json::{Map, json};
+use tidelog_toolkit::admin::AdminExt as _;
 
 use super::reporting;
 use crate::args::ConnectFlags;
@@ -28,7 +29,7 @@ pub(crate) struct Flags {
 
 pub(super) async fn run(flags: &Flags) -> Result<()> {
     let (admin, format) = (flags.connect.admin().await?, flags.output.output);
-    let preview = reporting(admin.preview_retention(), || {
+    let preview = reporting(admin.tools().preview_retention(), || {
         "looking for expired records".to_owned()
     });
     let Some(expired) = preview.await? else {
@@ -73,7 +74,7 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
         "nothing was changed (dry run); to keep records, raise their topic's retention first"
     } else {
         confirm::ask(flags.confirm, "Let retention delete all expired records?")?;
-        admin.resume_retention().await?;
+        admin.tools().resume_retention().await?;
         "retention deletes again"
     };
     output::done(

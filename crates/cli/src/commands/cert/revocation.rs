@@ -4,8 +4,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use serde::Serialize;
-use tidelog_client::admin::RevokedCertificate;
+use tidelog_client::admin::v1::RevokedCertificate;
 use tidelog_tls::{CERTIFICATE_FILE, Certificate, PREVIOUS_FILE};
+use tidelog_toolkit::admin::AdminExt as _;
 
 use super::{Flags, usage};
 use crate::commands::confirm;
@@ -51,6 +52,7 @@ pub(super) async fn revoke(file: &Path, flags: &Flags) -> Result<()> {
         format!("Permanently revoke this certificate of {holder}? Connections that use it will be closed.");
     confirm::ask(flags.confirm, &question)?;
     admin
+        .tools()
         .revoke_certificate(certificate.digest, certificate.expires_ms)
         .await?;
     report!("the certificate of {holder} was revoked");
@@ -58,12 +60,18 @@ pub(super) async fn revoke(file: &Path, flags: &Flags) -> Result<()> {
 }
 
 pub(super) async fn list(flags: &Flags) -> Result<()> {
-    let revoked = flags.connect.admin().await?.list_revoked_certificates().await?;
+    let revoked = flags
+        .connect
+        .admin()
+        .await?
+        .tools()
+        .list_revoked_certificates()
+        .await?;
     let files = flags.folder.as_deref().map_or_default(certificates_below);
     let show = |revoked: &RevokedCertificate| {
-        let found = files.iter().find(|(_, known)| known.digest == revoked.digest);
+        let found = files.iter().find(|(_, known)| known.digest == *revoked.digest);
         ShownRevocation {
-            digest: hex::encode(revoked.digest),
+            digest: hex::encode(&revoked.digest),
             expires: output::moment(revoked.expires_ms),
             holder: found.and_then(|(_, known)| known.holder.as_ref().map(ToString::to_string)),
             file: found.map(|(file, _)| file.clone()),

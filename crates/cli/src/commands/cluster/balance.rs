@@ -55,8 +55,7 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
     // The cluster's own topics were created for fewer brokers, and no user knows them.
     let internal = up.min(DEFAULT_REPLICATION_FACTOR as usize);
     let plan = Plan::of(&survey, &[], Goal::Even, |one| {
-        one.leader
-            .map(|_| one.to.len().max(if one.internal { internal } else { 0 }))
+        (one.leader != 0).then(|| one.to.len().max(if one.internal { internal } else { 0 }))
     })?;
     if flags.output.output != OutputFormat::Json {
         plan.print()?;

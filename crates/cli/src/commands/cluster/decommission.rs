@@ -4,8 +4,8 @@ use anyhow::{Context, Result, bail};
 use clap::Args;
 use serde::Serialize;
 use tidelog_client::Admin;
-use tidelog_client::admin::PartitionMove;
 use tidelog_cluster::balance::{BrokerState, Goal};
+use tidelog_toolkit::admin::{AdminExt as _, cancellation};
 use tidelog_toolkit::moves::{Survey, cancel_all};
 use tidelog_types::plural;
 
@@ -84,6 +84,7 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
             Err(error) => {
                 for broker in leaving.iter().filter(|broker| !is_retiring(&survey, **broker)) {
                     admin
+                        .tools()
                         .set_retiring(*broker, false)
                         .await
                         .with_context(|| format!("{error:#}"))?;
@@ -147,13 +148,13 @@ async fn warn(admin: &Admin, survey: &Survey, voters: &[u32]) {
 /// the voters.
 async fn mark(admin: &Admin, leaving: &[u32]) -> Result<(Plan, Vec<u32>)> {
     for broker in leaving {
-        admin.set_retiring(*broker, true).await?;
+        admin.tools().set_retiring(*broker, true).await?;
     }
     // Topics may have been created on these brokers meanwhile. From now on none is.
     let survey = plan::survey(admin).await?;
     let (plan, voters) = (plan_for(&survey, leaving)?, voters_for(&survey, leaving));
     if voters != survey.chosen_voters() {
-        admin.set_voters(&voters).await?;
+        admin.tools().set_voters(&voters).await?;
     }
     Ok((plan, voters))
 }
@@ -189,13 +190,11 @@ async fn undo(admin: &Admin, survey: &Survey, flags: &Flags) -> Result<()> {
         let is_leaving = |broker: &u32| one.from.contains(broker) && !one.to.contains(broker);
         flags.brokers.iter().any(is_leaving)
     });
-    let moves: Vec<_> = away
-        .map(|one| PartitionMove::cancel(&one.topic, one.partition))
-        .collect();
+    let moves: Vec<_> = away.map(|one| cancellation(&one.topic, one.partition)).collect();
     let cancelled = plural(cancel_all(admin, &moves).await?, "move");
     // This comes last, so that an interrupted command can be repeated.
     for broker in &flags.brokers {
-        admin.set_retiring(*broker, false).await?;
+        admin.tools().set_retiring(*broker, false).await?;
     }
     let voters = survey.chosen_voters();
     let shown = DecommissionOutput {

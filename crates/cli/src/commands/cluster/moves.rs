@@ -8,7 +8,7 @@ use clap::Args;
 use indicatif::BinaryBytes;
 use serde::Serialize;
 use tidelog_client::Admin;
-use tidelog_client::admin::PartitionMove;
+use tidelog_toolkit::admin::{AdminExt as _, cancellation};
 use tidelog_toolkit::moves::{RetiringBroker, Survey, Transfer, TransferState, cancel_all, time_to_copy};
 use tidelog_toolkit::units::{duration, exact_duration, rough_duration};
 use tidelog_types::plural;
@@ -140,7 +140,7 @@ impl MovesOutput {
 pub(super) async fn run(flags: &Flags) -> Result<()> {
     let admin = flags.connect.admin().await?;
     if let Some(Rate(bytes_per_second)) = flags.rate {
-        admin.set_move_rate(bytes_per_second).await?;
+        admin.tools().set_move_rate(bytes_per_second).await?;
     }
     if let Some(topic) = &flags.cancel {
         cancel(&admin, Some(topic.as_str()).filter(|topic| !topic.is_empty())).await?;
@@ -197,9 +197,7 @@ async fn cancel(admin: &Admin, topic: Option<&str>) -> Result<()> {
     }
     let moving = survey(admin).await?.newest.placements.into_iter();
     let chosen = moving.filter(|one| topic.is_none_or(|topic| one.topic == topic));
-    let moves: Vec<_> = chosen
-        .map(|one| PartitionMove::cancel(one.topic, one.partition))
-        .collect();
+    let moves: Vec<_> = chosen.map(|one| cancellation(one.topic, one.partition)).collect();
     crate::report!("cancelled {}", plural(cancel_all(admin, &moves).await?, "move"));
     Ok(())
 }

@@ -7,10 +7,11 @@ use anyhow::{Result, bail};
 use indicatif::BinaryBytes;
 use serde::Serialize;
 use tidelog_client::Admin;
-use tidelog_client::admin::{PartitionMove, Placement};
+use tidelog_client::admin::v1::{PartitionMove, Placement};
 use tidelog_cluster::balance::{self, Broker, BrokerState, Goal, Partition, Shortage};
 use tidelog_cluster::level::FOURTH;
 use tidelog_cluster::placement::Spot;
+use tidelog_toolkit::admin::{AdminExt as _, move_to};
 use tidelog_toolkit::moves::{Survey, time_to_copy};
 use tidelog_toolkit::units::rough_duration;
 use tidelog_types::{BrokerId, plural};
@@ -126,7 +127,7 @@ impl Plan {
             let mut leaving = one.to.iter().copied().filter(|id| !target.contains(id));
             let added = target.iter().copied().filter(|id| !one.to.contains(id));
             let mut pairs: Vec<_> = added.map(|to| (leaving.next(), Some(to))).collect();
-            if one.leader.is_none() && (!pairs.is_empty() || leaving.clone().next().is_some()) {
+            if one.leader == 0 && (!pairs.is_empty() || leaving.clone().next().is_some()) {
                 bail!(
                     "{}-{} cannot move, because it has no leader; start broker {}. If its disk is lost, start it \
                      empty, and see `tidelog cluster health`",
@@ -141,7 +142,7 @@ impl Plan {
                 let (replicas, bytes) = routes.entry(pair).or_default();
                 (*replicas, *bytes) = (*replicas + 1, *bytes + survey.size_bytes(one));
             }
-            moves.push(PartitionMove::to(&one.topic, one.partition, target));
+            moves.push(move_to(&one.topic, one.partition, target));
             premises.push(one.clone());
         }
         let bytes_per_second = survey.newest.bytes_per_second;
@@ -223,7 +224,7 @@ impl Plan {
 
     /// Begins the moves. Fails with the first refusal, after the others have begun.
     pub(crate) async fn start(&self, admin: &Admin) -> Result<()> {
-        let results = admin.move_partitions(&self.moves).await?;
+        let results = admin.tools().move_partitions(&self.moves).await?;
         let mut refusals = results.into_iter().filter_map(Result::err);
         let Some(first) = refusals.next() else {
             return Ok(());
@@ -303,9 +304,12 @@ mod tests {
     use super::*;
 
     fn placed(partition: u32, to: &[u32]) -> Placement {
-        let mut one = Placement::default();
-        (one.topic, one.partition, one.to) = ("t".to_owned(), partition, to.to_vec());
-        one
+        Placement {
+            topic: "t".to_owned(),
+            partition,
+            to: to.to_vec(),
+            ..Placement::default()
+        }
     }
 
     #[test]

@@ -9,7 +9,9 @@ use futures::StreamExt;
 use indicatif::{BinaryBytes, HumanDuration};
 use serde::Serialize;
 use tidelog_client::Admin;
-use tidelog_client::admin::{BrokerDescription, BrokerReport, BrokerRole, ClusterDescription};
+use tidelog_client::admin::v1::BrokerRole;
+use tidelog_client::admin::{BrokerDescription, BrokerReport, ClusterDescription};
+use tidelog_toolkit::admin::AdminExt as _;
 use tidelog_toolkit::verdict::{sick, unavailable};
 use tidelog_types::TroubleKind;
 use tidelog_types::sickness::Sickness;
@@ -172,6 +174,7 @@ async fn roles(admin: &Admin, cluster: &ClusterDescription, figures: &Figures) -
     };
     let quick = admin.clone().timeout(FIGURES_TIMEOUT);
     quick
+        .tools()
         .list_placements(&broker.address, true)
         .await
         .unwrap_or_default()
@@ -256,10 +259,7 @@ impl ShownCluster {
             feature_level: cluster.feature_level,
             answered_by: standing.as_ref().map(|standing| standing.broker_id),
             stale,
-            contact_ms_ago: standing
-                .as_ref()
-                .and_then(|standing| standing.since_contact)
-                .map(|since| since.as_millis() as u64),
+            contact_ms_ago: standing.as_ref().and_then(|standing| standing.contact_ms_ago),
             unready_reasons: standing.map_or_default(|standing| standing.unready_reasons),
         }
     }

@@ -3,6 +3,7 @@
 use anyhow::Result;
 use clap::Args;
 use serde::Serialize;
+use tidelog_toolkit::admin::AdminExt as _;
 use tidelog_toolkit::moves::Survey;
 
 use super::moves;
@@ -53,7 +54,7 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
             let question = format!("With {after} voters in place of {before}, fewer may fail. Go on?");
             confirm::ask(flags.confirm, &question)?;
         }
-        admin.set_voters(&flags.voters).await?;
+        admin.tools().set_voters(&flags.voters).await?;
         let changing = |now: &Survey, _: &Survey| now.voter_change();
         survey = moves::follow(&admin, moves::survey(&admin).await?, changing).await?;
         crate::report!("{}", moves::LIST_VOTERS);

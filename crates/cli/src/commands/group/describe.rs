@@ -8,6 +8,7 @@ use clap::Args;
 use serde::Serialize;
 use tidelog_client::TopicPartition;
 use tidelog_client::admin::{GroupCoordinator, WholeGroup};
+use tidelog_toolkit::admin::AdminExt as _;
 use tidelog_toolkit::lag::{self, TopicFigures, partitions_of, readable, skips_text};
 use tidelog_toolkit::units::rough_duration;
 use tidelog_types::plural;
@@ -94,6 +95,7 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
     // without one.
     let load = match &coordinator {
         Ok(broker) => admin
+            .tools()
             .describe_group_load(&broker.address, &flags.group)
             .await
             .ok()

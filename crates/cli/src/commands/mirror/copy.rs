@@ -7,7 +7,7 @@ use bytesize::ByteSize;
 use clap::Args;
 use reqwest::Url;
 use tidelog_client::Admin;
-use tidelog_client::admin::MirrorReport;
+use tidelog_client::admin::v1::MirrorReport;
 use tidelog_mirror::{Observer, RunOptions, Source};
 use tidelog_types::plural;
 use tokio_util::sync::CancellationToken;

@@ -5,6 +5,7 @@ use clap::Args;
 use regex::Regex;
 use serde_json::json;
 use tidelog_mirror::whole_name;
+use tidelog_toolkit::admin::MirrorExt as _;
 use tidelog_types::plural;
 
 use super::status::last_round;
@@ -58,7 +59,7 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
     let admin = flags.connect.admin().await?;
     let (mirror, topics) = tidelog_mirror::choose(&admin, &flags.mirror, &flags.topics).await?;
     if flags.source_is_lost {
-        report!("{}", last_round(&mirror.report));
+        report!("{}", last_round(mirror.report()));
         skip_ids(&admin).await?;
         tidelog_mirror::promote_without_source(&admin, &mirror, &topics, flags.skip.into()).await?;
         if topics.len() < mirror.topic_count as usize {

@@ -1,12 +1,11 @@
 //! `tidelog mirror status`
 
-use std::time::Duration;
-
 use anyhow::Result;
 use bytesize::ByteSize;
 use clap::Args;
 use serde_json::{Value, json};
-use tidelog_client::admin::{Mirror, MirrorReport, MirrorTopic};
+use tidelog_client::admin::v1::{Mirror, MirrorReport};
+use tidelog_toolkit::admin::{AdminExt as _, MirrorExt as _, MirrorTopic};
 use tidelog_toolkit::units::rough_duration;
 
 use crate::args::ConnectFlags;
@@ -29,6 +28,7 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
         .connect
         .admin()
         .await?
+        .tools()
         .list_mirrors(flags.mirror.as_deref())
         .await?;
     if let Some(name) = &flags.mirror {
@@ -50,10 +50,10 @@ fn to_json(mirror: &Mirror, topics: Option<&[MirrorTopic]>) -> Value {
         "source_cluster_id": mirror.source_cluster_id,
         "running": mirror.is_running(),
         "mirrored_topics": mirror.topic_count,
-        "lag": mirror.report.lag,
-        "bytes_per_second": mirror.report.bytes_per_second,
-        "round_age_ms": mirror.report.round_age.map(|age| age.as_millis() as u64),
-        "problems": mirror.report.problems,
+        "lag": mirror.report().lag,
+        "bytes_per_second": mirror.report().bytes_per_second,
+        "round_age_ms": mirror.report().round_age_ms,
+        "problems": mirror.report().problems,
         "topics": topics.map(|all| all.iter().map(topic).collect::<Vec<_>>()),
     })
 }
@@ -63,12 +63,12 @@ fn tables(all: &[Mirror], topics: &[MirrorTopic]) -> Vec<Columns> {
     let mut problems = None;
     for mirror in all {
         let state = match mirror.topic_count {
-            _ if mirror.is_running() => progress(&mirror.report),
+            _ if mirror.is_running() => progress(mirror.report()),
             0 => "ended".to_owned(),
             _ => format!(
                 "not running for {}; {}",
-                span(mirror.silence),
-                last_round(&mirror.report)
+                span(mirror.silence_ms),
+                last_round(mirror.report())
             ),
         };
         tables[0].row([
@@ -77,7 +77,7 @@ fn tables(all: &[Mirror], topics: &[MirrorTopic]) -> Vec<Columns> {
             mirror.topic_count.to_string(),
             state,
         ]);
-        for problem in &mirror.report.problems {
+        for problem in &mirror.report().problems {
             problems
                 .get_or_insert_with(|| Columns::new(&["MIRROR", "PROBLEM"]))
                 .row([mirror.name.clone(), problem.clone()]);
@@ -97,20 +97,20 @@ fn tables(all: &[Mirror], topics: &[MirrorTopic]) -> Vec<Columns> {
     tables
 }
 
-fn span(time: Duration) -> String {
-    rough_duration(time.as_millis() as i64)
+fn span(ms: u64) -> String {
+    rough_duration(ms as i64)
 }
 
 pub(super) fn last_round(report: &MirrorReport) -> String {
     let complete = |age| format!("the copy is complete up to {} ago", span(age));
     report
-        .round_age
+        .round_age_ms
         .map_or_else(|| "the copy was never complete".to_owned(), complete)
 }
 
 pub(super) fn progress(report: &MirrorReport) -> String {
     let left = report.lag.checked_div(report.gain).filter(|seconds| *seconds > 0);
-    let left = left.map(|seconds| format!(", about {} left", span(Duration::from_secs(seconds))));
+    let left = left.map(|seconds| format!(", about {} left", span(seconds.saturating_mul(1000))));
     let rate = ByteSize::b(report.bytes_per_second);
     format!(
         "{} offsets behind, {rate}/s{}; {}",

@@ -3,8 +3,8 @@
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use serde::Serialize;
-use tidelog_client::admin::{AclHost, AclNames, AclOperation, AclResource, AclRule, UnknownOperation};
-use tidelog_types::{TopicName, UserName};
+use tidelog_toolkit::admin::{AclNames, AclResource, AclRule, AdminExt as _};
+use tidelog_types::{AclHost, AclOperation, TopicName, UnknownOperation, UserName};
 
 use super::common::{CommonFlags, user_or_every};
 use super::refused;
@@ -145,7 +145,6 @@ fn check_operations(operations: &[AclOperation], resources: &[Resource]) -> Resu
             AclResource::Group(_) => AclOperation::OF_GROUP,
             AclResource::TransactionalId(_) => AclOperation::OF_TRANSACTIONAL_ID,
             AclResource::Cluster => AclOperation::OF_CLUSTER,
-            _ => continue,
         };
         let known = [specific, &[AclOperation::All]].concat();
         if !operations.iter().any(|operation| known.contains(operation)) {
@@ -181,9 +180,9 @@ async fn change(flags: &RuleFlags, adds: bool) -> Result<()> {
     };
     let admin = flags.common.connect.admin().await?;
     let (receipt, verb) = if adds {
-        (admin.add_acls(rules).await?, "added")
+        (admin.tools().add_acls(rules).await?, "added")
     } else {
-        (admin.remove_acls(rules).await?, "removed")
+        (admin.tools().remove_acls(rules).await?, "removed")
     };
     let count = shown.rules.len();
     let plural = if count == 1 { "" } else { "s" };
@@ -197,7 +196,7 @@ async fn change(flags: &RuleFlags, adds: bool) -> Result<()> {
 }
 
 async fn list(user: Option<&str>, flags: &CommonFlags) -> Result<()> {
-    let rules = flags.connect.admin().await?.list_acls(user).await?;
+    let rules = flags.connect.admin().await?.tools().list_acls(user).await?;
     let shown: Vec<_> = rules.iter().map(ShownRule::from).collect();
     output::show(flags.format(), &shown, |_| {
         let mut columns = Columns::new(&["USER", "PERMISSION", "OPERATION", "RESOURCE", "HOST"]);

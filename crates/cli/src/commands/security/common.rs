@@ -3,7 +3,7 @@
 use anyhow::Result;
 use clap::Args;
 use serde::Serialize;
-use tidelog_client::admin::{IssuedSecret, SecurityReceipt};
+use tidelog_client::admin::v1::AlterSecurityResponse;
 use tidelog_types::UserName;
 
 use crate::args::ConnectFlags;
@@ -39,8 +39,8 @@ impl CommonFlags {
         &self,
         change: impl Serialize,
         sentence: &str,
-        secret: Option<&IssuedSecret>,
-        receipt: &SecurityReceipt,
+        secret: Option<&str>,
+        receipt: &AlterSecurityResponse,
     ) -> Result<()> {
         let shown = ShownChange {
             change,
@@ -49,14 +49,14 @@ impl CommonFlags {
         output::done(self.format(), &shown, sentence)?;
         warn(receipt);
         match secret {
-            Some(secret) if self.format() != OutputFormat::Json => output::line(secret.expose()),
+            Some(secret) if self.format() != OutputFormat::Json => output::line(secret),
             _ => Ok(()),
         }
     }
 }
 
 /// Prints the warnings of a receipt.
-pub(super) fn warn(receipt: &SecurityReceipt) {
+pub(super) fn warn(receipt: &AlterSecurityResponse) {
     for broker in &receipt.lagging_brokers {
         crate::report!(
             "warning: broker {broker} has not confirmed the change; it will apply the change when it \

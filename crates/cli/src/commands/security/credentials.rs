@@ -6,7 +6,8 @@ use anyhow::Result;
 use clap::{Args, Subcommand};
 use jiff::{Span, SpanRelativeTo};
 use serde::Serialize;
-use tidelog_client::admin::TokenListing;
+use tidelog_client::admin::v1::TokenSummary;
+use tidelog_toolkit::admin::AdminExt as _;
 use tidelog_types::{AccessKeyId, UserName};
 
 use super::common::{CommonFlags, warn};
@@ -108,8 +109,8 @@ impl ShownToken<'_> {
     }
 }
 
-impl<'a> From<&'a TokenListing> for ShownToken<'a> {
-    fn from(token: &'a TokenListing) -> Self {
+impl<'a> From<&'a TokenSummary> for ShownToken<'a> {
+    fn from(token: &'a TokenSummary) -> Self {
         Self {
             id: &token.id,
             user: &token.user,
@@ -174,23 +175,27 @@ async fn create_token(flags: &CreateFlags) -> Result<()> {
     let (admin, note) = (flags.common.connect.admin().await?, flags.note.as_deref());
     let user = flags.user.as_str();
     let created = admin
+        .tools()
         .create_token(user, flags.expires_in, note.unwrap_or_default())
         .await?;
     let shown = ShownToken {
-        token: Some(created.token.expose()),
+        token: Some(&created.secret),
         ..ShownToken::from(&created.listing)
     };
     let sentence = shown.announcement("token");
     flags
         .common
-        .done(shown, &sentence, Some(&created.token), &created.receipt)
+        .done(shown, &sentence, Some(&created.secret), &created.receipt)
 }
 
 async fn create_access_key(flags: &CreateFlags) -> Result<()> {
     let (admin, note) = (flags.common.connect.admin().await?, flags.note.as_deref());
-    let creating = admin.create_access_key(flags.user.as_str(), flags.expires_in, note.unwrap_or_default());
+    let creating =
+        admin
+            .tools()
+            .create_access_key(flags.user.as_str(), flags.expires_in, note.unwrap_or_default());
     let created = creating.await?;
-    let (listing, secret) = (ShownToken::from(&created.listing), created.secret.expose());
+    let (listing, secret) = (ShownToken::from(&created.listing), created.secret.as_str());
     let sentence = listing.announcement("access key");
     let shown = ShownKey { listing, secret };
     flags.common.done(shown, &sentence, None, &created.receipt)?;
@@ -206,8 +211,8 @@ async fn list(kind: Kind, flags: &ListFlags) -> Result<()> {
     let admin = flags.common.connect.admin().await?;
     let user = flags.user.as_ref().map(UserName::as_str);
     let mut tokens = match kind {
-        Kind::Token => admin.list_tokens(user).await?,
-        Kind::AccessKey => admin.list_access_keys(user).await?,
+        Kind::Token => admin.tools().list_tokens(user).await?,
+        Kind::AccessKey => admin.tools().list_access_keys(user).await?,
     };
     tokens.sort_by(|a, b| (&a.user, a.expires_ms).cmp(&(&b.user, b.expires_ms)));
     let shown: Vec<_> = tokens.iter().map(ShownToken::from).collect();
@@ -233,8 +238,8 @@ async fn revoke(kind: Kind, flags: &RevokeFlags) -> Result<()> {
     let admin = flags.common.connect.admin().await?;
     let revoke = async |id: &str| {
         let receipt = match kind {
-            Kind::Token => admin.revoke_token(id).await?,
-            Kind::AccessKey => admin.revoke_access_key(id).await?,
+            Kind::Token => admin.tools().revoke_token(id).await?,
+            Kind::AccessKey => admin.tools().revoke_access_key(id).await?,
         };
         warn(&receipt);
         Ok(None)

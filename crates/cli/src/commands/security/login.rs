@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use anyhow::{Context, Result, anyhow};
 use clap::Args;
 use tidelog_oidc::{DeviceFlow, DeviceSettings, DeviceTokens};
+use tidelog_toolkit::admin::{AdminExt as _, non_empty};
 
 use crate::args::{ConnectFlags, LoginFile, SavedLogin, Session, TokenKind};
 use crate::commands::with_cluster;
@@ -122,11 +123,19 @@ async fn accepted(connect: &ConnectFlags, tokens: &DeviceTokens) -> Result<(Sess
         .filter_map(|kind| Session::new(kind, tokens))
     {
         let builder = connect.builder().await?.token(&session.token);
-        match async { builder.connect().await?.admin().own_rights(None, None).await }.await {
+        match async {
+            builder
+                .connect()
+                .await?
+                .admin()
+                .tools()
+                .own_rights(None, None)
+                .await
+        }
+        .await
+        {
             Ok(rights) => {
-                let user = rights
-                    .user
-                    .context("the cluster has no logins, so none was saved")?;
+                let user = non_empty(rights.user).context("the cluster has no logins, so none was saved")?;
                 return Ok((session, user));
             }
             Err(error) if error.is_denied() => {

@@ -5,7 +5,7 @@ use bytesize::ByteSize;
 use clap::{ArgGroup, Args, Subcommand};
 use indicatif::BinaryBytes;
 use serde::Serialize;
-use tidelog_client::admin::QuotaRate;
+use tidelog_toolkit::admin::{AdminExt as _, QuotaRate};
 use tidelog_toolkit::quotas;
 
 use super::common::{CommonFlags, EVERY_USER, user_or_every};
@@ -105,7 +105,14 @@ pub(crate) fn run(command: &Command) -> Result<()> {
 }
 
 async fn list(flags: &CommonFlags) -> Result<()> {
-    let quotas = flags.connect.admin().await?.list_quotas().await?.into_iter();
+    let quotas = flags
+        .connect
+        .admin()
+        .await?
+        .tools()
+        .list_quotas()
+        .await?
+        .into_iter();
     let shown = quotas.map(|quota| ShownQuota {
         user: quota.user,
         produce_bytes_per_second: quota.produce_bytes_per_second,

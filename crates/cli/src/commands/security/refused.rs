@@ -6,9 +6,11 @@ use std::net::IpAddr;
 use anyhow::Result;
 use futures::StreamExt as _;
 use serde::Serialize;
-use tidelog_client::admin::MissingRight;
-use tidelog_types::UserName;
+use tidelog_client::admin::Route;
+use tidelog_client::admin::v1::{MissingRight, RefusedRequest};
+use tidelog_toolkit::admin::{AdminExt as _, non_empty};
 use tidelog_types::shell::{ShellWord, is_plain};
+use tidelog_types::{AclOperation, UserName};
 
 use super::common::CommonFlags;
 use crate::output::{self, Columns, moment, or_dash};
@@ -35,15 +37,22 @@ struct ShownRefusal {
 pub(super) async fn run(flags: &CommonFlags) -> Result<()> {
     let admin = flags.connect.admin().await?;
     let users = admin
+        .tools()
         .list_users()
         .await?
         .into_iter()
-        .map(|user| user.name)
+        .map(|user| user.user)
         .collect();
     let cluster = admin.describe_cluster().await?;
     let live = cluster.brokers.iter().filter(|broker| broker.alive);
-    let requests =
-        live.map(async |broker| (broker.broker_id, admin.list_missing_rights(&broker.address).await));
+    let requests = live.map(async |broker| {
+        (
+            broker.broker_id,
+            admin
+                .call(Route::Broker(&broker.address), RefusedRequest {})
+                .await,
+        )
+    });
     let responses: Vec<_> = futures::stream::iter(requests)
         .buffered(MAX_CONCURRENT_REQUESTS)
         .collect()
@@ -51,7 +60,7 @@ pub(super) async fn run(flags: &CommonFlags) -> Result<()> {
     let (mut rights, mut failure) = (Vec::new(), None);
     for (broker, response) in responses {
         match response {
-            Ok(found) => rights.extend(found.into_iter().map(|right| (broker, right))),
+            Ok(found) => rights.extend(found.rights.into_iter().map(|right| (broker, right))),
             Err(error) => {
                 failure =
                     Some(error.context(format!("cannot list the requests that broker {broker} denied")));
@@ -73,11 +82,13 @@ pub(super) async fn run(flags: &CommonFlags) -> Result<()> {
 fn summed(rights: Vec<(u32, MissingRight)>, users: &BTreeSet<String>) -> Vec<ShownRefusal> {
     let mut kinds: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for (broker, right) in rights {
+        // A newer broker may know more operations.
+        let operation = AclOperation::from_code(right.operation);
         let kind = (
-            right.user,
+            non_empty(right.user),
             right.resource,
-            right.operation,
-            right.host,
+            operation,
+            right.host.parse::<IpAddr>().ok(),
             right.client_id,
         );
         kinds
@@ -88,7 +99,7 @@ fn summed(rights: Vec<(u32, MissingRight)>, users: &BTreeSet<String>) -> Vec<Sho
     let shown = kinds
         .into_iter()
         .map(|((user, resource, operation, host, client_id), tallies)| {
-            let operation = operation.to_string();
+            let operation = operation.map_or_else(|| "unknown".to_owned(), |known| known.to_string());
             ShownRefusal {
                 command: user
                     .as_ref()

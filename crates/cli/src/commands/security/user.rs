@@ -6,7 +6,7 @@ use anyhow::{Context, Result};
 use clap::{Args, Subcommand};
 use serde::Serialize;
 use tidelog_client::Admin;
-use tidelog_client::admin::{IssuedSecret, Password};
+use tidelog_toolkit::admin::{AdminExt as _, Password, non_empty, secret_of};
 use tidelog_types::UserName;
 
 use super::common::{CommonFlags, warn};
@@ -114,9 +114,15 @@ pub(crate) fn run(command: &Command) -> Result<()> {
 }
 
 async fn whoami(flags: &CommonFlags) -> Result<()> {
-    let rights = flags.connect.admin().await?.own_rights(None, None).await?;
+    let rights = flags
+        .connect
+        .admin()
+        .await?
+        .tools()
+        .own_rights(None, None)
+        .await?;
     let shown = ShownLogin {
-        user: rights.user,
+        user: non_empty(rights.user),
         teams: rights.teams,
     };
     output::show(flags.format(), &shown, |_| {
@@ -153,22 +159,22 @@ async fn set_password(flags: &PasswordFlags, chosen: Option<&str>, is_new: bool)
     };
     let (admin, user) = (flags.common.connect.admin().await?, flags.user.as_str());
     let (changed, verb) = if is_new {
-        (admin.create_user(user, password).await?, "created")
+        (admin.tools().create_user(user, password).await?, "created")
     } else {
-        (admin.set_password(user, password).await?, "changed")
+        (admin.tools().set_password(user, password).await?, "changed")
     };
     let detail = match password {
         Password::Random => "the new password is shown only once",
         Password::Chosen(_) => "the given password is set",
         Password::None => "no password is set",
     };
-    let secret = changed.password.as_ref();
+    let secret = secret_of(&changed);
     let shown = ShownPassword {
         user,
-        password: secret.map(IssuedSecret::expose),
+        password: secret,
     };
     let sentence = format!("user {user} {verb}; {detail}");
-    flags.common.done(shown, &sentence, secret, &changed.receipt)
+    flags.common.done(shown, &sentence, secret, &changed)
 }
 
 async fn set_root_vhost(flags: &CommonFlags, user: &str, root_vhost: &str) -> Result<()> {
@@ -176,6 +182,7 @@ async fn set_root_vhost(flags: &CommonFlags, user: &str, root_vhost: &str) -> Re
         .connect
         .admin()
         .await?
+        .tools()
         .set_root_vhost(user, root_vhost)
         .await?;
     let sentence = format!("new connections of user {user} to / get the vhost {root_vhost}");
@@ -183,17 +190,24 @@ async fn set_root_vhost(flags: &CommonFlags, user: &str, root_vhost: &str) -> Re
 }
 
 async fn delete_user(admin: &Admin, user: &str) -> Result<Option<Undo>> {
-    warn(&admin.delete_user(user).await?);
+    warn(&admin.tools().delete_user(user).await?);
     Ok(None)
 }
 
 async fn list(flags: &CommonFlags) -> Result<()> {
-    let users = flags.connect.admin().await?.list_users().await?.into_iter();
+    let users = flags
+        .connect
+        .admin()
+        .await?
+        .tools()
+        .list_users()
+        .await?
+        .into_iter();
     let shown = users.map(|user| ShownUser {
-        user: user.name,
+        user: user.user,
         mechanisms: user.mechanisms,
         has_imported_password: user.has_imported_password,
-        root_vhost: user.root_vhost,
+        root_vhost: non_empty(user.root_vhost),
     });
     let shown: Vec<_> = shown.collect();
     output::show(flags.format(), &shown, |_| {

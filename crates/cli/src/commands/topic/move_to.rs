@@ -4,7 +4,7 @@ use anyhow::Result;
 use clap::Args;
 use serde::Serialize;
 use tidelog_client::ErrorCode;
-use tidelog_client::admin::PartitionMove;
+use tidelog_toolkit::admin::{AdminExt as _, move_to};
 use tidelog_types::plural;
 
 use crate::args::ConnectFlags;
@@ -55,8 +55,8 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
         );
         confirm::ask(flags.confirm, "Delete the other replicas?")?;
     }
-    let moves = [PartitionMove::to(name, partition, flags.to.as_slice())];
-    if let Some(Err(error)) = admin.move_partitions(&moves).await?.pop() {
+    let moves = [move_to(name, partition, flags.to.as_slice())];
+    if let Some(Err(error)) = admin.tools().move_partitions(&moves).await?.pop() {
         // The code also stands for a partition that an existing topic lacks.
         if error.code() == Some(ErrorCode::UnknownTopicOrPartition)
             && admin.describe_topic(name).await.is_err()

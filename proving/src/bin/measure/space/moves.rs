@@ -4,10 +4,10 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use tidelog_client::admin::PartitionMove;
 use tidelog_client::{Client, NewTopic};
 use tidelog_tests::cluster::Cluster;
 use tidelog_tests::wait;
+use tidelog_toolkit::admin::{AdminExt as _, move_to};
 
 use super::{MIB, at_rest, load, topic_bytes_on};
 use crate::{machine, pace};
@@ -23,10 +23,10 @@ pub(crate) async fn measure(gib: u64, rate_mib: u64) -> Result<()> {
     let topic = NewTopic::new(TOPIC).partitions(PARTITIONS).replication_factor(1);
     client.admin().create_topic(topic).await?;
     pace::prepare(&client, 3).await?;
-    move_to(&client, &cluster, 1, LATENCY_WINDOW).await?;
+    move_all(&client, &cluster, 1, LATENCY_WINDOW).await?;
     load(&client, &[TOPIC], 1024 * MIB * gib).await?;
     at_rest(&cluster).await?;
-    client.admin().set_move_rate(Some(rate_mib * MIB)).await?;
+    client.admin().tools().set_move_rate(Some(rate_mib * MIB)).await?;
     let before = pace::run(client.clone(), LATENCY_WINDOW).await?;
     let writing = tokio::task::spawn_blocking(move || machine::write_paced(rate_mib, LATENCY_WINDOW));
     let control = pace::p99(&pace::run(client.clone(), LATENCY_WINDOW).await?);
@@ -36,7 +36,7 @@ pub(crate) async fn measure(gib: u64, rate_mib: u64) -> Result<()> {
     let planned = Duration::from_secs_f64(mib as f64 / rate_mib as f64);
     let during = tokio::spawn(pace::run(client.clone(), planned));
     let began = Instant::now();
-    move_to(&client, &cluster, 2, 10 * planned).await?;
+    move_all(&client, &cluster, 2, 10 * planned).await?;
     let took = began.elapsed().as_secs_f64();
     let (before, during) = (pace::p99(&before), pace::p99(&during.await??));
     println!(
@@ -50,20 +50,25 @@ pub(crate) async fn measure(gib: u64, rate_mib: u64) -> Result<()> {
     Ok(())
 }
 
-pub(crate) async fn move_to(
+pub(crate) async fn move_all(
     client: &Client,
     cluster: &Cluster,
     broker: u32,
     timeout: Duration,
 ) -> Result<()> {
     let moves: Vec<_> = (0..PARTITIONS)
-        .map(|index| PartitionMove::to(TOPIC, index, [broker]))
+        .map(|index| move_to(TOPIC, index, [broker]))
         .collect();
-    let results = client.admin().move_partitions(&moves).await?;
+    let results = client.admin().tools().move_partitions(&moves).await?;
     results.into_iter().collect::<Result<(), _>>()?;
     let address = cluster.brokers()[0].client_address();
     wait::until("the moves to end", timeout, async || {
-        let all = client.admin().list_placements(&address, false).await?.placements;
+        let all = client
+            .admin()
+            .tools()
+            .list_placements(&address, false)
+            .await?
+            .placements;
         let mut own = all.iter().filter(|one| one.topic == TOPIC);
         ensure!(
             own.all(|one| one.from == [broker] && !one.moving),

@@ -4,12 +4,13 @@ use std::time::Instant;
 
 use anyhow::{Result, ensure};
 use tidelog_client::{NewTopic, OffsetAt};
+use tidelog_toolkit::admin::AdminExt as _;
 
 use super::options::Options;
 use super::row::{self, Aim};
 use super::site::{Site, TIMEOUT, now_ms};
 use crate::machine;
-use crate::space::moves::{PARTITIONS, TOPIC, move_to};
+use crate::space::moves::{PARTITIONS, TOPIC, move_all};
 use crate::space::{MIB, load};
 
 const MOVE_RATE_MIB: u64 = 64;
@@ -18,11 +19,12 @@ pub(super) async fn moving(options: &Options) -> Result<()> {
     let (mib, site) = (options.large_mib, fill(options, options.large_mib).await?);
     site.client
         .admin()
+        .tools()
         .set_move_rate(Some(MOVE_RATE_MIB * MIB))
         .await?;
     machine::settle()?;
     let began = Instant::now();
-    move_to(&site.client, &site.cluster, 2, TIMEOUT).await?;
+    move_all(&site.client, &site.cluster, 2, TIMEOUT).await?;
     row::compare(
         (&format!("moving {mib} MiB, s"), &[began.elapsed().as_secs_f64()]),
         (
@@ -73,6 +75,7 @@ pub(super) async fn copying(options: &Options) -> Result<()> {
             machine::settle()?;
             let (began, name) = (Instant::now(), format!("copy-{round}"));
             admin
+                .tools()
                 .restore_topic_from_bucket(TOPIC, &name, now_ms(), false)
                 .await?;
             let copied = read_firsts(&site, &name).await?;
@@ -95,7 +98,7 @@ async fn fill(options: &Options, mib: u64) -> Result<Site> {
     let site = Site::with_directory(options, 3, options.interval()).await?;
     let topic = NewTopic::new(TOPIC).partitions(PARTITIONS).replication_factor(1);
     site.client.admin().create_topic(topic).await?;
-    move_to(&site.client, &site.cluster, 1, TIMEOUT).await?;
+    move_all(&site.client, &site.cluster, 1, TIMEOUT).await?;
     load(&site.client, &[TOPIC], mib * MIB).await?;
     // The first point may still have packed records whose segments were on their way.
     site.point_after(site.point_after(now_ms()).await?).await?;

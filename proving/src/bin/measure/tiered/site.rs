@@ -8,6 +8,7 @@ use tidelog_client::Client;
 use tidelog_tests::bucket::Store;
 use tidelog_tests::cluster::{Cluster, READY};
 use tidelog_tests::wait;
+use tidelog_toolkit::admin::AdminExt as _;
 use tidelog_types::bucket::BucketReport;
 
 use super::options::Options;
@@ -90,7 +91,7 @@ impl Site {
         self.store.recover(&self.cluster, &["--force"])?;
         (1..=self.cluster.brokers().len() as u32).try_for_each(|id| self.cluster.broker(id).move_client())?;
         self.client = serve(&mut self.cluster).await?;
-        self.client.admin().resume_retention().await?;
+        self.client.admin().tools().resume_retention().await?;
         Ok(())
     }
 }

@@ -4,8 +4,8 @@ use std::pin::pin;
 
 use anyhow::{Context, Result};
 use futures::{StreamExt as _, stream};
-use tidelog_client::admin::Password;
 use tidelog_client::{Admin, Error, ErrorCode};
+use tidelog_toolkit::admin::{AdminExt as _, Password, secret_of};
 
 use super::plan::{Plan, Secret, Step, Subject, Work};
 use crate::{output, report, waiting};
@@ -80,19 +80,21 @@ async fn perform(admin: &Admin, subject: &Subject, work: &Work) -> Result<Option
         Work::Policy(policy) => routing.set_policy(policy).await?,
         Work::Rules(rules) => {
             for some in rules.chunks(MAX_RULES) {
-                admin.add_acls(some.iter().cloned()).await?;
+                admin.tools().add_acls(some.iter().cloned()).await?;
             }
         }
-        Work::RootVhost => drop(admin.set_root_vhost(&subject.name, vhost).await?),
+        Work::RootVhost => drop(admin.tools().set_root_vhost(&subject.name, vhost).await?),
         Work::User(secret) => {
             let password = match secret {
                 Secret::Random => Password::Random,
                 Secret::Chosen(text) => Password::Chosen(text),
-                Secret::Hash(hash) => return admin.import_user(&subject.name, hash).await.map(|_| None),
+                Secret::Hash(hash) => {
+                    return admin.tools().import_user(&subject.name, hash).await.map(|_| None);
+                }
                 Secret::None => Password::None,
             };
-            let created = admin.create_user(&subject.name, password).await?;
-            return Ok(created.password.map(|secret| secret.expose().to_owned()));
+            let created = admin.tools().create_user(&subject.name, password).await?;
+            return Ok(secret_of(&created).map(str::to_owned));
         }
     }
     Ok(None)

@@ -6,6 +6,8 @@ use anyhow::Result;
 use tidelog_client::admin::{Argument, BindingEnd};
 use tidelog_client::{Admin, ErrorCode, ExchangeBinding, QueueDeclaration};
 use tidelog_cluster::routing::Vhost;
+use tidelog_toolkit::admin::AdminExt as _;
+use tidelog_toolkit::admin::ExchangesExt as _;
 use tidelog_toolkit::exchanges::arguments_text;
 use tidelog_types::setting::queue::QUEUE_TYPE;
 
@@ -21,7 +23,7 @@ pub(super) async fn mark(admin: &Admin, cluster: &Inventory, plan: &mut Plan) ->
         .iter()
         .any(|step| matches!(step.work, Some(Work::Rules(_))))
     {
-        rules = visible(admin.list_acls(None).await)?;
+        rules = visible(admin.tools().list_acls(None).await)?;
     }
     let (mut sources, mut bindings) = (BTreeSet::new(), BTreeSet::new());
     for step in &mut plan.steps {
@@ -76,7 +78,13 @@ async fn conflict(
     {
         return Ok(None);
     }
-    let found = visible(admin.exchanges("/").count_queues(&[queue.to_owned()]).await)?;
+    let found = visible(
+        admin
+            .exchanges("/")
+            .tools()
+            .count_queues(&[queue.to_owned()])
+            .await,
+    )?;
     Ok(found.iter().any(|own| own.kind == "classic").then(|| {
         format!(
             "it exists as a classic queue; run `tidelog queue alter {queue} --config {QUEUE_TYPE}=quorum`"

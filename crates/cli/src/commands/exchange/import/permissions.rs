@@ -6,8 +6,9 @@
 
 use std::collections::BTreeSet;
 
-use tidelog_client::admin::{AclNames, AclOperation, AclResource, AclRule};
 use tidelog_cluster::routing::{NamePattern, Vhost, topic_of};
+use tidelog_toolkit::admin::{AclNames, AclResource, AclRule};
+use tidelog_types::AclOperation;
 
 use super::expression::{Pattern, patterns};
 use super::file::{Definitions, Entity, Permission};

@@ -5,10 +5,11 @@ use std::fmt;
 
 use anyhow::Result;
 use serde::Serialize;
-use tidelog_client::admin::{AclRule, Policy};
+use tidelog_client::admin::Policy;
 use tidelog_client::{Admin, Exchange, ExchangeBinding, QueueDeclaration};
 use tidelog_cluster::level::SIXTH;
 use tidelog_cluster::routing::Vhost;
+use tidelog_toolkit::admin::{AclRule, AdminExt as _, non_empty};
 
 use super::file::Definitions;
 use crate::output::{Columns, or_dash, unless_empty};
@@ -53,17 +54,17 @@ impl Inventory {
         cluster.is_level_six = admin.describe_cluster().await?.feature_level >= SIXTH.0;
         // The users' root vhosts also concern a file without users.
         if cluster.is_level_six || !file.users.is_empty() || !file.permissions.is_empty() {
-            match admin.list_users().await {
+            match admin.tools().list_users().await {
                 // Each user's own step reports the missing right.
                 Err(error) if error.is_denied() => {}
                 users => {
                     for user in users? {
                         cluster
                             .root_vhosts
-                            .extend(user.root_vhost.map(|root| (user.name.clone(), root)));
-                        cluster.users.insert(user.name);
+                            .extend(non_empty(user.root_vhost).map(|root| (user.user.clone(), root)));
+                        cluster.users.insert(user.user);
                     }
-                    let rules = admin.list_acls(None).await?;
+                    let rules = admin.tools().list_acls(None).await?;
                     cluster.grantees.extend(rules.into_iter().map(|rule| rule.user));
                 }
             }

@@ -1,17 +1,16 @@
-//! Admin calls about the cluster's object store.
+//! The cluster's object store.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures_util::future::{join_all, try_join_all};
-use tidelog_api::v1;
-use tidelog_api::v1::refill_partitions_response::Partition as Replica;
+use futures::future::{join_all, try_join_all};
+use tidelog_client::Result;
+use tidelog_client::admin::v1::refill_partitions_response::Partition as Replica;
+use tidelog_client::admin::{Route, v1};
 use tidelog_types::bucket::RestorePoint;
 
-use super::Admin;
-use crate::error::{Error, Result};
-use crate::wire::bucket as wire;
+use super::{Tools, invalid};
 
 /// A refill downloads a compacted log whole.
 const REFILL_TIMEOUT: Duration = Duration::from_hours(24);
@@ -33,7 +32,6 @@ fn longest(mut replicas: Vec<(&str, Replica)>) -> Orders<'_> {
 
 /// A topic that came back from a restore point.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct TopicCopy {
     /// The time of the point, in milliseconds since 1970.
     pub point_ms: i64,
@@ -45,7 +43,6 @@ pub struct TopicCopy {
 
 /// The least that retention deletes in a topic once it resumes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-#[non_exhaustive]
 pub struct ExpiredRecords {
     /// Number of expired records.
     pub records: u64,
@@ -55,30 +52,25 @@ pub struct ExpiredRecords {
     pub is_unchecked: bool,
 }
 
-impl Admin {
-    /// Has every broker write, read, list and delete an object in the bucket. Returns the time that
-    /// each took, or the cause of its failure, by the broker's id.
-    pub async fn check_bucket(&self) -> Result<BTreeMap<u32, Result<Duration, String>>> {
-        self.call_any_broker(self.timeout, wire::check).await
-    }
-
+impl Tools<'_> {
     /// Makes the cluster use its folder in the bucket again, after it has stopped because its
     /// newest restore point is missing or has a successor. It then deletes the objects that it does
     /// not need, even if another cluster does. Returns false if it had not stopped.
-    pub async fn claim_bucket(&self) -> Result<bool> {
-        self.call_any_broker(self.timeout, wire::claim).await
+    pub async fn claim_bucket(self) -> Result<bool> {
+        Ok(self.call(v1::ClaimBucketRequest {}).await?.claimed)
     }
 
     /// Returns the restore points that the bucket keeps, oldest first.
-    pub async fn list_restore_points(&self) -> Result<Vec<RestorePoint>> {
-        self.call_any_broker(self.timeout, wire::list_points).await
+    pub async fn list_restore_points(self) -> Result<Vec<RestorePoint>> {
+        let points = self.call(v1::ListRestorePointsRequest {}).await?.points;
+        Ok(points.into_iter().map(Into::into).collect())
     }
 
     /// Creates the topic `name` with the records and offsets that `topic` had in the last restore
     /// point up to `at_ms`. The copy has no retention. Transactions that were open are aborted in
     /// it. After an error, a call for the same point goes on.
     pub async fn restore_topic_from_bucket(
-        &self,
+        self,
         topic: &str,
         name: &str,
         at_ms: i64,
@@ -90,8 +82,7 @@ impl Admin {
             at_ms,
             accept_loss,
         };
-        let create = |channel, timeout| wire::create_topic(channel, request.clone(), timeout);
-        let point_ms = self.call_any_broker(self.timeout, create).await?;
+        let point_ms = self.insist(request).await?.point_ms;
         let filled = self.refill(name, Some(point_ms), accept_loss).await?;
         let incomplete = filled.iter().filter(|one| one.lacks_records);
         Ok(TopicCopy {
@@ -107,15 +98,15 @@ impl Admin {
     /// Open transactions are aborted, and new records begin after the furthest position of a group.
     /// Without `accept_loss`, it fails if the broker of a replica is down, if an object is
     /// missing, or if a group's offsets cannot be read.
-    pub async fn refill_from_bucket(&self, topic: &str, accept_loss: bool) -> Result<BTreeMap<u32, u64>> {
+    pub async fn refill_from_bucket(self, topic: &str, accept_loss: bool) -> Result<BTreeMap<u32, u64>> {
         let filled = self.refill(topic, None, accept_loss).await?;
         Ok(filled.iter().map(|one| (one.partition, one.end_offset)).collect())
     }
 
-    async fn refill(&self, topic: &str, point_ms: Option<i64>, accept_loss: bool) -> Result<Vec<Replica>> {
+    async fn refill(self, topic: &str, point_ms: Option<i64>, accept_loss: bool) -> Result<Vec<Replica>> {
         let (brokers, description) = (
-            self.describe_cluster().await?.brokers,
-            self.describe_topic(topic).await?,
+            self.0.describe_cluster().await?.brokers,
+            self.0.describe_topic(topic).await?,
         );
         let mut orders = Orders::new();
         for one in description.partitions.iter().filter(|one| one.leader.is_none()) {
@@ -126,7 +117,7 @@ impl Admin {
             };
             let mut holders = one.replicas.iter().filter_map(living).peekable();
             holders.peek().ok_or_else(|| {
-                Error::invalid(format!(
+                invalid(format!(
                     "no broker of {topic}-{} is running; start one, on an empty directory if its disk is lost",
                     one.partition
                 ))
@@ -161,27 +152,27 @@ impl Admin {
 
     /// Calls all brokers at once. Returns their replicas, each with its broker's address.
     async fn order<'a>(
-        &self,
+        self,
         orders: Orders<'a>,
         request: impl Fn(Vec<u32>) -> v1::RefillPartitionsRequest,
     ) -> Result<Vec<(&'a str, Replica)>> {
+        let patient = self.0.clone().timeout(REFILL_TIMEOUT);
         let (mut addresses, mut calls) = (Vec::new(), Vec::new());
         for (address, partitions) in orders {
-            let channel = self.client.inner.connections.to(address)?;
-            calls.push(wire::refill(channel, request(partitions), REFILL_TIMEOUT));
+            calls.push(patient.call(Route::Broker(address), request(partitions)));
             addresses.push(address);
         }
         let all = try_join_all(calls).await?.into_iter().zip(addresses);
         Ok(all
-            .flat_map(|(some, address)| some.into_iter().map(move |one| (address, one)))
+            .flat_map(|(some, address)| some.partitions.into_iter().map(move |one| (address, one)))
             .collect())
     }
 
     /// Returns the highest committed offset in each of a topic's partitions.
-    async fn furthest_positions(&self, topic: &str, accept_loss: bool) -> Result<BTreeMap<u32, u64>> {
+    async fn furthest_positions(self, topic: &str, accept_loss: bool) -> Result<BTreeMap<u32, u64>> {
         let mut positions = BTreeMap::new();
-        for some in self.list_groups().await?.groups.chunks(GROUPS_AT_ONCE) {
-            for offsets in join_all(some.iter().map(|group| self.group_offsets(&group.group_id))).await {
+        for some in self.0.list_groups().await?.groups.chunks(GROUPS_AT_ONCE) {
+            for offsets in join_all(some.iter().map(|group| self.0.group_offsets(&group.group_id))).await {
                 let offsets = if accept_loss {
                     offsets.unwrap_or_default()
                 } else {
@@ -197,17 +188,18 @@ impl Admin {
     }
 
     /// Returns what retention will delete, by topic, or `None` unless it rests after a restore.
-    pub async fn preview_retention(&self) -> Result<Option<BTreeMap<String, ExpiredRecords>>> {
+    pub async fn preview_retention(self) -> Result<Option<BTreeMap<String, ExpiredRecords>>> {
         let (mut topics, mut rests) = (BTreeMap::<_, ExpiredRecords>::new(), false);
         for broker in self
+            .0
             .describe_cluster()
             .await?
             .brokers
             .iter()
             .filter(|broker| broker.alive)
         {
-            let channel = self.client.inner.connections.to(&broker.address)?;
-            let response = wire::resume_retention(channel, true, self.timeout).await?;
+            let request = v1::ResumeRetentionRequest { dry_run: true };
+            let response = self.0.call(Route::Broker(&broker.address), request).await?;
             rests |= response.was_resting;
             for one in response.topics {
                 let sum = topics.entry(one.topic).or_default();
@@ -219,8 +211,10 @@ impl Admin {
     }
 
     /// Lets retention delete again after a restore. Returns false if it did not rest.
-    pub async fn resume_retention(&self) -> Result<bool> {
-        let resume = |channel, timeout| wire::resume_retention(channel, false, timeout);
-        Ok(self.call_any_broker(self.timeout, resume).await?.was_resting)
+    pub async fn resume_retention(self) -> Result<bool> {
+        Ok(self
+            .call(v1::ResumeRetentionRequest { dry_run: false })
+            .await?
+            .was_resting)
     }
 }

@@ -1,0 +1,59 @@
+//! Lists and aborts transactions.
+
+use std::collections::BTreeSet;
+
+use futures::future::try_join_all;
+use tidelog_client::Result;
+use tidelog_client::admin::{Route, v1};
+
+use super::Tools;
+
+/// Returns the topic and the number of each partition, in their order.
+pub fn each_partition(topics: &[v1::TopicPartitions]) -> impl Iterator<Item = (&str, u32)> {
+    let all = topics
+        .iter()
+        .flat_map(|one| one.partitions.iter().map(|number| (one.topic.as_str(), *number)));
+    BTreeSet::from_iter(all).into_iter()
+}
+
+impl Tools<'_> {
+    /// Lists the ids that have a transaction open or ending. With `all`, it lists idle ones too.
+    pub async fn list_transactions(self, all: bool) -> Result<Vec<v1::Transaction>> {
+        Ok(self
+            .list(v1::ListTransactionsRequest { all, page: None })
+            .await?
+            .transactions)
+    }
+
+    pub async fn describe_transaction(self, id: &str) -> Result<v1::Transaction> {
+        let transactional_id = id.to_owned();
+        let found = self.call(v1::TransactionRequest { transactional_id }).await?;
+        found.transaction.ok_or_else(|| super::malformed("transaction"))
+    }
+
+    /// Aborts an id's open transaction, as its timeout would.
+    pub async fn abort_transaction(self, id: &str) -> Result<()> {
+        let transactional_id = id.to_owned();
+        self.insist(v1::AbortTransactionRequest { transactional_id })
+            .await
+            .map(drop)
+    }
+
+    /// Lists the transactions that no coordinator will end, by partition. It fails if a live broker
+    /// does not respond.
+    pub async fn list_hanging_transactions(self) -> Result<Vec<v1::HangingTransaction>> {
+        let brokers = self.0.describe_cluster().await?.brokers.into_iter();
+        let calls = brokers.filter(|broker| broker.alive).map(|broker| async move {
+            let found = self
+                .0
+                .call(Route::Broker(&broker.address), v1::ListHangingRequest {})
+                .await;
+            found
+                .map(|found| found.transactions)
+                .map_err(|error| error.context(format!("broker {}", broker.broker_id)))
+        });
+        let mut found = try_join_all(calls).await?.concat();
+        found.sort_by(|one, other| (&one.topic, one.partition).cmp(&(&other.topic, other.partition)));
+        Ok(found)
+    }
+}
