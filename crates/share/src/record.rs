@@ -128,8 +128,8 @@ pub struct State {
     pub expires_at_ms: Option<i64>,
     pub labels: Labels,
     pub deliveries: u32,
-    /// Number of the deliveries that a worker gave back itself, and so survived (W4). Older brokers
-    /// drop it, which errs on the safe side.
+    /// Number of the deliveries that a worker gave back itself, and so survived (W4). It stays 0
+    /// below feature level 7.
     pub releases: u32,
     /// Time of the first delivery in milliseconds since 1970, or 0.
     pub first_delivery_ms: i64,

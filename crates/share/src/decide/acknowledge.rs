@@ -80,7 +80,8 @@ impl Builder<'_> {
                 changing.push((span, state));
             }
         }
-        let releases = matches!(one.outcome, Outcome::Release { .. } | Outcome::Requeue);
+        let releases = self.context.at.counts_releases
+            && matches!(one.outcome, Outcome::Release { .. } | Outcome::Requeue);
         for (span, mut state) in changing {
             if let Some(session) = state.holder.filter(|_| !renews) {
                 state.releases = state.releases.saturating_add(releases.into());

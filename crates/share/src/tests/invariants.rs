@@ -4,6 +4,7 @@ use std::assert_matches;
 use std::time::Duration;
 
 use tidelog_cluster::queue::QueueSettings;
+use tidelog_cluster::{Change, level};
 use tidelog_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, Refusal};
 
 use super::rig::{LOCK, Rig, place};
@@ -308,6 +309,7 @@ fn with_deliveries(limit: u32) -> QueueSettings {
 #[test]
 fn last_repetition_of_a_released_record_stops_no_other() {
     let mut rig = Rig::new(with_deliveries(2), 3);
+    rig.change(Change::FeatureLevel(level::SEVENTH));
     let got = rig.receive(1, 2);
     assert!(rig.ack(&got, 0, RELEASE));
     rig.fail_over(0);
@@ -319,6 +321,7 @@ fn last_repetition_of_a_released_record_stops_no_other() {
 #[test]
 fn record_stays_suspect_after_a_release_and_its_worker_shows_as_drained() {
     let mut rig = Rig::new(with_deliveries(3), 2);
+    rig.change(Change::FeatureLevel(level::SEVENTH));
     rig.receive(3, 1);
     rig.pass(LOCK);
     let got = rig.receive(1, 2);
