@@ -10,6 +10,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::{fmt, io};
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use futures_util::future::BoxFuture;
 use http::{HeaderValue, Uri};
 use hyper_util::client::legacy::connect::HttpConnector;
@@ -34,10 +36,7 @@ pub(crate) struct Authorization(String);
 impl Authorization {
     pub(crate) fn password(user: &str, password: &str) -> Self {
         let password = password.trim_end_matches(['\r', '\n']);
-        Self(format!(
-            "Basic {}",
-            crate::radix64::encode(format!("{user}:{password}").as_bytes())
-        ))
+        Self(format!("Basic {}", STANDARD.encode(format!("{user}:{password}"))))
     }
 
     pub(crate) fn token(token: &str) -> Self {

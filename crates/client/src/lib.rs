@@ -107,7 +107,6 @@ pub mod producer;
 mod propagator;
 pub mod queue;
 mod queue_types;
-mod radix64;
 mod reachability;
 mod record;
 mod refusal;

@@ -6,6 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use http::HeaderValue;
@@ -191,7 +193,7 @@ impl Tokens {
 
 /// Returns the claim `exp` of a JWT. It only decides when to renew, so a search is exact enough.
 fn end_of(token: &str) -> Option<SystemTime> {
-    let claims = crate::radix64::decode_url_safe(token.split('.').nth(1)?)?;
+    let claims = URL_SAFE_NO_PAD.decode(token.split('.').nth(1)?).ok()?;
     let (_, rest) = str::from_utf8(&claims).ok()?.split_once(r#""exp""#)?;
     let number = rest.trim_start().strip_prefix(':')?.trim_start();
     let seconds = number.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok()?;
@@ -200,8 +202,6 @@ fn end_of(token: &str) -> Option<SystemTime> {
 
 #[cfg(test)]
 mod tests {
-    use base64::Engine as _;
-    use base64::engine::general_purpose::URL_SAFE_NO_PAD;
     use tokio::time::Instant;
 
     use super::*;

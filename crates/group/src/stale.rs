@@ -5,6 +5,10 @@
 //! deleted, and that leader has reported the position to all brokers. The new leader refuses a
 //! fetch from exactly there as out of range, and answers the following lookup of the end with the
 //! log start. The coordinator ignores a commit of that position.
+//!
+//! Several programs may be one reader, so each connection counts. The positions are withdrawn at
+//! all brokers once as many connections have started elsewhere, or a group has sent the reader one
+//! of them as its own offset.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,6 +23,8 @@ use crate::starts::Reader;
 
 /// Maximum number of positions, for all readers.
 const MAX_POSITIONS: usize = 100_000;
+/// Maximum number of one reader's positions in a partition.
+const MAX_CONNECTIONS: usize = 16;
 /// Time for which a position waits for the next topic of its name.
 const WAIT_TIME: Duration = Duration::from_hours(35 * 24);
 
@@ -28,21 +34,65 @@ pub struct StalePosition {
     pub topic: TopicName,
     pub topic_id: TopicId,
     pub partition: PartitionIndex,
+    /// 0 withdraws all of the reader's positions in this partition.
     pub offset: Offset,
+    /// The port of the reader's connection.
+    pub port: u16,
+}
+
+impl StalePosition {
+    pub fn withdrawal(topic: &TopicImage, partition: PartitionIndex) -> Self {
+        Self {
+            topic: topic.name.clone(),
+            topic_id: topic.id,
+            partition,
+            offset: Offset::ZERO,
+            port: 0,
+        }
+    }
+}
+
+/// The answer to a fetch.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Verdict {
+    Serve,
+    /// The fetch is served, and the reader's positions must be withdrawn.
+    Withdraw,
+    /// The fetch gets OFFSET_OUT_OF_RANGE.
+    Refuse,
 }
 
 #[derive(Debug)]
 struct Entry {
     topic_id: TopicId,
-    offset: Offset,
     noted: Duration,
-    is_refused: bool,
+    /// The position of each connection to the deleted topic's leader.
+    offsets: BTreeMap<u16, Offset>,
+    /// The connections to the new leader, each with true if it has started.
+    ports: BTreeMap<u16, bool>,
+}
+
+impl Entry {
+    fn has(&self, offset: Offset) -> bool {
+        self.offsets.values().any(|own| *own == offset)
+    }
+
+    fn is_over(&self) -> bool {
+        self.ports.values().filter(|has_started| **has_started).count() >= self.offsets.len()
+    }
+
+    fn set(&mut self, port: u16, has_started: bool) {
+        if self.ports.len() < 2 * MAX_CONNECTIONS || self.ports.contains_key(&port) {
+            self.ports.insert(port, has_started);
+        }
+    }
 }
 
 /// A reader's request for one partition of the topic that has the name now.
 #[derive(Debug, Clone, Copy)]
 pub struct Visit<'a> {
     reader: &'a Reader,
+    port: u16,
     topic: &'a TopicImage,
     partition: PartitionIndex,
 }
@@ -56,9 +106,14 @@ pub fn may_have_stale(topic: &TopicImage, now_ms: impl FnOnce() -> i64) -> bool 
 
 impl<'a> Visit<'a> {
     /// The caller has checked [`may_have_stale`].
-    pub const fn new(reader: &'a Reader, topic: &'a TopicImage, partition: PartitionIndex) -> Self {
+    pub const fn new(
+        (reader, port): (&'a Reader, u16),
+        topic: &'a TopicImage,
+        partition: PartitionIndex,
+    ) -> Self {
         Self {
             reader,
+            port,
             topic,
             partition,
         }
@@ -89,18 +144,24 @@ impl StalePositions {
         let own = self.readers.entry(Arc::clone(reader)).or_default();
         positions.retain(|position| {
             let key = (position.topic.clone(), position.partition);
-            let is_known = |old: &Entry| (old.topic_id, old.offset) == (position.topic_id, position.offset);
-            let is_new = position.offset > Offset::ZERO && !own.get(&key).is_some_and(is_known);
-            if is_new {
+            if position.offset == Offset::ZERO {
+                return own.remove(&key).is_some();
+            }
+            if own.get(&key).is_none_or(|old| old.topic_id != position.topic_id) {
                 let entry = Entry {
                     topic_id: position.topic_id,
-                    offset: position.offset,
                     noted: now,
-                    is_refused: false,
+                    offsets: BTreeMap::new(),
+                    ports: BTreeMap::new(),
                 };
-                self.count += usize::from(own.insert(key, entry).is_none());
+                self.count += usize::from(own.insert(key.clone(), entry).is_none());
             }
-            is_new
+            let offsets = own.get_mut(&key).map(|entry| &mut entry.offsets);
+            offsets
+                .filter(|offsets| offsets.len() < MAX_CONNECTIONS)
+                .is_some_and(|offsets| {
+                    offsets.insert(position.port, position.offset) != Some(position.offset)
+                })
         });
         if own.is_empty() {
             self.readers.remove(reader);
@@ -110,43 +171,44 @@ impl StalePositions {
     fn entry(&mut self, visit: Visit<'_>) -> Option<&mut Entry> {
         let own = self.readers.get_mut(visit.reader)?;
         own.get_mut(&(visit.topic.name.clone(), visit.partition))
-            .filter(|entry| entry.topic_id != visit.topic.id && !mutant::is_on(Mutant::KeepStalePosition))
+            .filter(|entry| {
+                entry.topic_id != visit.topic.id
+                    && !entry.is_over()
+                    && !mutant::is_on(Mutant::KeepStalePosition)
+            })
     }
 
-    fn forget(&mut self, visit: Visit<'_>) {
-        if let Some(own) = self.readers.get_mut(visit.reader) {
-            own.remove(&(visit.topic.name.clone(), visit.partition));
-        }
-    }
-
-    /// Notes a fetch. Returns true if it must get OFFSET_OUT_OF_RANGE.
-    pub fn refuses(&mut self, visit: Visit<'_>, offset: Offset) -> bool {
+    /// Notes a fetch.
+    pub fn fetched(&mut self, visit: Visit<'_>, offset: Offset) -> Verdict {
         let Some(entry) = self.entry(visit) else {
-            return false;
+            return Verdict::Serve;
         };
-        entry.is_refused = entry.offset == offset && visit.has_first_leader();
-        let is_refused = entry.is_refused;
-        if !is_refused {
-            self.forget(visit);
+        let has_started = entry.ports.get(&visit.port) == Some(&true);
+        let is_refused = !has_started && entry.has(offset) && visit.has_first_leader();
+        entry.set(visit.port, !is_refused);
+        match (is_refused, entry.is_over()) {
+            (true, _) => Verdict::Refuse,
+            (false, true) => Verdict::Withdraw,
+            (false, false) => Verdict::Serve,
         }
-        is_refused
     }
 
     /// True if a lookup of the end must return the log start.
     pub fn starts_again(&mut self, visit: Visit<'_>) -> bool {
-        self.entry(visit).is_some_and(|entry| entry.is_refused)
+        self.entry(visit)
+            .is_some_and(|entry| entry.ports.get(&visit.port) == Some(&false))
     }
 
-    /// Notes the result of a lookup, which is valid even if it equals the stale position.
+    /// Notes the result of a lookup, which is valid even if it equals a stale position.
     pub fn found(&mut self, visit: Visit<'_>, offset: Offset) {
-        if self.has(visit, offset) {
-            self.forget(visit);
+        if let Some(entry) = self.entry(visit).filter(|entry| entry.has(offset)) {
+            entry.set(visit.port, true);
         }
     }
 
-    /// True if this is the reader's position in the deleted topic.
+    /// True if this is one of the reader's positions in the deleted topic.
     pub fn has(&mut self, visit: Visit<'_>, offset: Offset) -> bool {
-        self.entry(visit).is_some_and(|entry| entry.offset == offset)
+        self.entry(visit).is_some_and(|entry| entry.has(offset))
     }
 
     /// Drops the positions that are too old.
@@ -192,6 +254,7 @@ mod tests {
             topic_id: p(1, 0).topic_id,
             partition: PartitionIndex(index),
             offset: Offset(5),
+            port: 1,
         };
         let mut positions = indexes.map(position).collect();
         stale.note(&reader, &mut positions, Duration::ZERO);

@@ -7,7 +7,8 @@
 //! 4. Once a partition is revoked, its running records may finish, but no other starts.
 //! 5. Once it is lost, their outcomes do not count. Their lanes stay busy until they end, because
 //!    the partition may come back.
-//! 6. Each partition has an equal share of the memory, so that a blocked one starves no other.
+//! 6. Each partition has an equal share of the memory, so that a blocked one starves no other. It
+//!    keeps what it has when the shares shrink.
 
 mod partition;
 #[cfg(test)]
@@ -118,7 +119,6 @@ pub struct Scheduler<T> {
     turns: VecDeque<TopicIdPartition>,
     retries: BTreeSet<(Duration, TopicIdPartition, Offset)>,
     running: usize,
-    bytes: usize,
     /// The memory of each partition.
     share_bytes: usize,
     generations: u64,
@@ -132,7 +132,6 @@ impl<T> Scheduler<T> {
             turns: VecDeque::new(),
             retries: BTreeSet::new(),
             running: 0,
-            bytes: 0,
             share_bytes: settings.max_bytes,
             generations: 0,
         }
@@ -152,7 +151,6 @@ impl<T> Scheduler<T> {
             Order::Key => job.lane,
             Order::None => None,
         };
-        self.bytes += job.bytes;
         let partition = self.partitions.entry(id).or_default();
         if partition.generation == 0 {
             self.generations += 1;
@@ -160,18 +158,15 @@ impl<T> Scheduler<T> {
         }
         partition.admit(job);
         partition.line_up(id, &mut self.turns);
-        partition.count < window(&self.settings)
-            && partition.bytes < self.share_bytes
-            && self.bytes < self.settings.max_bytes
+        partition.count < window(&self.settings) && partition.bytes < self.share_bytes
     }
 
     /// True if a partition that was full should get records again.
     pub fn wants_more(&self, id: TopicIdPartition) -> bool {
         self.partitions.get(&id).is_none_or(|partition| {
-            let has_memory = partition.bytes < self.share_bytes && self.bytes < self.settings.max_bytes;
             // Records come in larger steps while others wait for a handler anyway.
             let limit = window(&self.settings) / if partition.is_queued { 2 } else { 1 };
-            partition.count == 0 || (has_memory && partition.count < limit)
+            partition.count == 0 || (partition.bytes < self.share_bytes && partition.count < limit)
         })
     }
 
@@ -223,7 +218,6 @@ impl<T> Scheduler<T> {
         let Some(partition) = self.partitions.get_mut(&id) else {
             return;
         };
-        let before = partition.bytes;
         partition.stop(&turn);
         match outcome {
             _ if partition.generation != turn.generation => partition.advance(turn.first.lane),
@@ -238,7 +232,6 @@ impl<T> Scheduler<T> {
                 partition.hold(turn, due);
             }
         }
-        self.bytes = self.bytes + partition.bytes - before;
         partition.line_up(id, &mut self.turns);
         if partition.is_gone() {
             self.partitions.remove(&id);
@@ -270,16 +263,13 @@ impl<T> Scheduler<T> {
                 self.retries.remove(&(*due, id, *offset));
             }
         }
-        let before = partition.bytes;
         partition.revoke();
-        self.bytes -= before - partition.bytes;
     }
 
     /// Forgets a partition, with its results. It may get records again afterwards.
     pub fn lose(&mut self, id: TopicIdPartition) {
         self.revoke(id);
         if let Some(partition) = self.partitions.get_mut(&id) {
-            self.bytes -= partition.bytes;
             partition.lose();
             if partition.is_gone() {
                 self.partitions.remove(&id);
@@ -292,9 +282,7 @@ impl<T> Scheduler<T> {
     pub fn take_results(&mut self) -> Vec<T> {
         let mut results = Vec::new();
         for (id, partition) in &mut self.partitions {
-            let before = partition.bytes;
             partition.take_results(&mut results);
-            self.bytes -= before - partition.bytes;
             partition.line_up(*id, &mut self.turns);
         }
         results

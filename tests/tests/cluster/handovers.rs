@@ -8,8 +8,9 @@ use anyhow::{Result, ensure};
 use futures::StreamExt as _;
 use parking_lot::Mutex;
 use tidelog_client::consumer::{Assignment, GroupConsumerBuilder};
+use tidelog_client::handler::Order;
 use tidelog_client::{Client, Consumer, Delivery, NewTopic};
-use tidelog_tests::steps::transactions::{TIMEOUT, record, start};
+use tidelog_tests::steps::transactions::{TIMEOUT, becomes, create, record, start};
 use tidelog_tests::wait;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -151,4 +152,60 @@ async fn handler_is_cancelled_when_its_handover_times_out() -> Result<()> {
     assert_eq!((cancelled.recv().await, again.offset), (Some(again.partition), 0));
     running.abort();
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn partition_moves_only_after_its_running_handler_has_finished() -> Result<()> {
+    let (_cluster, client) = start(1, &[]).await?;
+    fill(&client, 4).await?;
+    let (finish, finished) = tokio::sync::watch::channel(false);
+    let handler = async move |order: Delivery| {
+        let mut finished = finished;
+        finished.wait_for(|is_due| *is_due && order.offset == 0).await?;
+        Ok(())
+    };
+    let runner = group(&client).order(Order::Partition).concurrency(2);
+    let monitor = runner.monitor();
+    let running = tokio::spawn(runner.run(std::future::pending::<()>(), handler));
+    wait::until("both handlers", TIMEOUT, async || {
+        ensure!(monitor.stats().running == 2);
+        Ok(())
+    })
+    .await?;
+    let mut second = group(&client).build().await?;
+    ensure!(
+        timeout(LONG_WORK, second.recv()).await.is_err(),
+        "the partition has moved"
+    );
+    finish.send(true)?;
+    assert_eq!(timeout(TIMEOUT, second.recv()).await??.offset, 1);
+    running.abort();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn transactional_runner_goes_on_when_its_topics_are_created_again() -> Result<()> {
+    let (_cluster, client) = start(1, &["orders", "invoices"]).await?;
+    let bill = async |order: Delivery| Ok([order.to_record("invoices")]);
+    let billing = group(&client).run_transactional("billing-1", std::future::pending::<()>(), bill);
+    let orders = async {
+        for value in ["first", "second"] {
+            client
+                .producer()
+                .build()
+                .await?
+                .send(record("orders", value))
+                .await?;
+            becomes(&client, "invoices", &[value]).await?;
+            for topic in ["orders", "invoices"] {
+                client.admin().delete_topic(topic).await?;
+                create(&client, &[topic]).await?;
+            }
+        }
+        Ok(())
+    };
+    tokio::select! {
+        ended = billing => anyhow::bail!("the runner has ended: {ended:?}"),
+        result = orders => result,
+    }
 }

@@ -125,6 +125,12 @@ impl Member {
         Ok(starts)
     }
 
+    /// Fetches from partition 0, and returns the error code.
+    async fn error_at(&mut self, offset: i64) -> Result<i16> {
+        let request = fetch(&[(0, offset, 1000)]).with_max_wait_ms(0);
+        Ok(self.client.call(12, &request).await?.responses[0].partitions[0].error_code)
+    }
+
     /// Commits in partition 0.
     async fn commit(&mut self, offset: i64) -> Result<()> {
         let request = commit(self.group, offset)
@@ -232,22 +238,39 @@ async fn running_consumer_without_a_member_reads_a_recreated_topic_from_its_star
     produce(&program, "0", 5)?;
     let mut consumer = Member::alone(&address, "billing", &[0]).await?;
     wait::until("a coordinator", TIMEOUT, async || consumer.commit(5).await).await?;
-    let mut reader = KafkaClient::connect(&address).await?;
-    let mut error_at = async |offset| {
-        let request = fetch(&[(0, offset, 1000)]).with_max_wait_ms(0);
-        anyhow::Ok(reader.call(12, &request).await?.responses[0].partitions[0].error_code)
-    };
+    let mut twin = Member::alone(&address, "without-offsets", &[0]).await?;
     program.ok(&["topic", "delete", "t", "--yes"])?;
-    assert_eq!(error_at(5).await?, UNKNOWN_TOPIC_OR_PARTITION);
+    for reader in [&mut consumer, &mut twin] {
+        assert_eq!(reader.error_at(5).await?, UNKNOWN_TOPIC_OR_PARTITION);
+    }
     program.ok(&["topic", "create", "t", "-p", "1"])?;
     produce(&program, "0", 8)?;
 
     consumer.commit(5).await?;
     assert_eq!(consumer.offsets().await?, [0], "the old position is not stored");
-    assert_eq!(error_at(5).await?, OFFSET_OUT_OF_RANGE);
-    consumer.group = "without-offsets";
-    assert_eq!(consumer.begin().await?, [0], "the end is answered with the start");
-    assert_eq!((error_at(5).await?, consumer.begin().await?), (0, vec![8]));
+    consumer.group = twin.group;
+    for reader in [&mut consumer, &mut twin] {
+        assert_eq!(reader.error_at(5).await?, OFFSET_OUT_OF_RANGE);
+        assert_eq!(reader.begin().await?, [0], "the end is answered with the start");
+        assert_eq!((reader.error_at(5).await?, reader.begin().await?), (0, vec![8]));
+    }
+    consumer.group = "billing";
+    consumer.commit(5).await?;
+    assert_eq!(consumer.offsets().await?, [5]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn group_offset_that_equals_a_position_in_the_deleted_topic_is_served() -> Result<()> {
+    let (cluster, address) = serve(&[]).await?;
+    let program = Program::of(&cluster);
+    let mut reader = Member::alone(&address, "billing", &[0]).await?;
+    program.ok(&["topic", "delete", "t", "--yes"])?;
+    assert_eq!(reader.error_at(5).await?, UNKNOWN_TOPIC_OR_PARTITION);
+    program.ok(&["topic", "create", "t", "-p", "1"])?;
+    produce(&program, "0", 5)?;
+    program.ok(&["consume", "t", "--group", "billing", "-n", "5"])?;
+    assert_eq!(reader.begin().await?, [5]);
     Ok(())
 }
 

@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use futures::StreamExt as _;
 use parking_lot::Mutex;
 use tidelog_client::handler::{GiveUp, Monitor, Order, Stats};
-use tidelog_client::{Client, Delivery, ErrorKind, Failure, Json, NewQueue, OffsetAt, Record};
+use tidelog_client::{Client, Delivery, ErrorKind, Failure, Json, NewQueue, NewTopic, OffsetAt, Record};
 use tidelog_tests::steps::transactions::{TIMEOUT, becomes, read, record, start, text};
 use tidelog_tests::wait;
 use tokio::sync::{Barrier, Notify};
@@ -47,7 +47,7 @@ async fn keys_run_together_and_in_order_through_retries_and_dead_letters() -> Re
     let done = Arc::clone(&calls);
     let handler = async move |(order, Json(id)): (Delivery, Json<u32>)| {
         match (id, order.attempt()) {
-            (1..=3, _) => drop(together.wait().await),
+            (1..=3, _) => _ = together.wait().await,
             (4, 1) => panic!("as the test wants"),
             (4, 2) => std::future::pending().await,
             (5, _) => return Err("the bank is down".into()),
@@ -290,4 +290,25 @@ async fn queue_handler_settles_each_message_also_after_the_stop() -> Result<()> 
     let worker = client.queue("mail").build().await?;
     assert_eq!(text(worker.recv().await?.value.as_deref()), "last");
     becomes(&client, "dead", &["bad"]).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn output_that_its_topic_refuses_fails_only_its_input() -> Result<()> {
+    let (_cluster, client) = start(1, &["orders"]).await?;
+    let small = NewTopic::new("invoices")
+        .partitions(1)
+        .config("max.message.bytes", "4096");
+    client.admin().create_topic(small).await?;
+    send(&client, "orders", "a:1 b:2 c:5000 d:3 e:6000 f:4").await?;
+    let bill = async |Json(length): Json<usize>| Ok([record("invoices", &"x".repeat(length))]);
+    let runner = client
+        .group("billing")
+        .topics(["orders"])
+        .concurrency(4)
+        .dead_letters("dead");
+    let stop = becomes(&client, "invoices", &["x", "xx", "xxx", "xxxx"]);
+    runner.run_transactional("billing-1", stop, bill).await?;
+    assert_eq!(read(&client, "invoices").await?.len(), 4);
+    assert_eq!(read(&client, "dead").await?, ["5000", "6000"]);
+    Ok(())
 }

@@ -94,14 +94,14 @@ impl ReplicaManager {
     /// Applies a rule to a reader's request, if that may carry a position in a deleted topic.
     pub(crate) fn with_stale<T>(
         &self,
-        reader: impl FnOnce() -> Reader,
+        (reader, port): (impl FnOnce() -> Reader, u16),
         (topic, partition): (&TopicImage, PartitionIndex),
         rule: impl FnOnce(&mut StalePositions, Visit<'_>) -> T,
     ) -> Option<T> {
         may_have_stale(topic, || self.clock().stamp_ms()).then(|| {
             rule(
                 &mut self.context.stale.lock(),
-                Visit::new(&reader(), topic, partition),
+                Visit::new((&reader(), port), topic, partition),
             )
         })
     }

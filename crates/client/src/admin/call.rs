@@ -112,7 +112,7 @@ impl Admin {
                 Ok(result) => return Ok(result),
                 // Only the first is followed at once, because two brokers may name each other.
                 Err(error) if error.is_retriable() && named.is_some() && !was_redirected => {
-                    was_redirected = true
+                    was_redirected = true;
                 }
                 Err(error) => tries.backoff(error).await?,
             }

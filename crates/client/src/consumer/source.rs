@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use tidelog_member::covers::{Objection, end_of};
-use tidelog_types::{ErrorCode, Offset, TopicPartition};
+use tidelog_types::{ErrorCode, Offset, TopicId, TopicPartition};
 
 use super::shared::Shared;
 use super::slot::{Slot, Start};
@@ -99,6 +99,16 @@ impl Source {
             Ok(positions)
         });
         found.map_err(|(objection, partition)| self.refuse(objection, partition))
+    }
+
+    /// Fails if an input's topic is deleted. The transaction would hold its partition for ever.
+    pub(crate) fn check_topics(
+        &self,
+        positions: &Positions,
+        is_deleted: impl Fn(TopicId) -> bool,
+    ) -> Result<()> {
+        let mut topics = positions.offsets.iter().filter_map(|offset| offset.topic_id);
+        (!topics.any(is_deleted)).ok_or_else(|| self.refuse(Objection::Stale, None))
     }
 
     fn covered(&self, slots: &Slots) -> Result<Coverage, Objection> {

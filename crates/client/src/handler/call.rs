@@ -48,6 +48,22 @@ pub(super) async fn attempt<T>(
     result.map_err(|panic| Failure::panicked(&*panic))?
 }
 
+/// Repeats a runner's start until it succeeds, or fails permanently.
+pub(super) async fn started<T, R>(mut start: impl FnMut() -> R) -> Result<T, Error>
+where
+    R: Future<Output = Result<T, Error>>,
+{
+    loop {
+        match start().await {
+            Err(error) if error.is_retriable() => {
+                tracing::warn!(%error, "the runner cannot start yet; retrying");
+            }
+            result => return result,
+        }
+        crate::runtime::sleep(crate::backoff::LONGEST).await;
+    }
+}
+
 /// Names a record in a message.
 pub(super) fn place(record: &ConsumedRecord) -> String {
     format!(

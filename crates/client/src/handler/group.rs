@@ -10,7 +10,7 @@ use futures_util::future::OptionFuture;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::call::{CLOSE_TIMEOUT, aborted};
+use super::call::{CLOSE_TIMEOUT, aborted, started};
 use super::input::Delivery;
 use super::monitor::Monitor;
 use super::pool::{Policy, Pool};
@@ -41,7 +41,7 @@ where
     let (consumer, producer, transactions) = tokio::select! {
         biased;
         () = &mut stop => return Ok(()),
-        joined = Box::pin(join(group, &policy)) => joined?,
+        joined = Box::pin(started(|| join(group.clone(), &policy))) => joined?,
     };
     let monitor = DropGuard::new(monitor, |monitor| monitor.end());
     let pool = Arc::new(Pool::new(consumer.feed(), policy));
@@ -116,14 +116,7 @@ async fn join(
         return Ok((group.build().await?, producer, None));
     };
     let consumer = group.build().await?;
-    let transactions = client
-        .transactions(id)
-        .timeout(transactional::TIMEOUT)
-        .consumer(&consumer);
-    let transactions = transactions
-        .max_request_size(dead_letters::MAX_BYTES)
-        .build()
-        .await?;
+    let transactions = transactional::open(&client, id, &consumer).await?;
     Ok((consumer, None, Some(transactions)))
 }
 

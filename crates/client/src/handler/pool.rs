@@ -28,6 +28,8 @@ use crate::record::{ConsumedRecord, Record};
 const MAX_INTAKE: usize = 1024;
 /// Number of records that come in at once while handlers are quick.
 const QUICK_INTAKE: usize = 32;
+/// Maximum number of records whose refused outputs are remembered.
+const MAX_REFUSED: usize = 10_000;
 /// A record pins its whole batch. So it is copied once it has waited while this much has come in.
 const PINNED_BYTES: usize = 16 * 1024 * 1024;
 /// A handler that ends within this time is not worth waking another worker.
@@ -75,6 +77,8 @@ pub(super) struct History {
     pub(super) failure: Option<String>,
     /// The number of the handler's attempts, once only the dead letter is retried.
     pub(super) dead_after: Option<u32>,
+    /// True if the cluster has refused its outputs, for the reason in `failure`.
+    pub(super) is_refused: bool,
 }
 
 impl Entry {
@@ -113,6 +117,10 @@ pub(super) struct State {
     pub(super) is_stopping: bool,
     /// The error with which the runner ends.
     pub(super) error: Option<Error>,
+    /// The start of the first transaction since the last commit, and the latest one's failure.
+    pub(super) committing: Option<(Duration, Option<Error>)>,
+    /// The records whose outputs the cluster has refused, each with the reason.
+    refused: BTreeMap<(TopicIdPartition, Offset), String>,
     departures: u64,
     taken_bytes: usize,
     idle_workers: usize,
@@ -163,6 +171,8 @@ impl Pool {
             warnings: Warnings::default(),
             is_stopping: false,
             error: None,
+            committing: None,
+            refused: BTreeMap::new(),
             departures: 0,
             taken_bytes: 0,
             idle_workers: 0,
@@ -192,7 +202,7 @@ impl Pool {
             return Ok(None);
         }
         let retry = state.scheduler.retry_due(time).map(|due| self.began + due);
-        if state.is_quick() && (state.is_waking || state.scheduler.running() > 0) {
+        if state.is_quick() && (state.is_waking || state.has_lone_turn) {
             return Ok(retry);
         }
         let again = self.fill(state, status, now);
@@ -228,10 +238,7 @@ impl Pool {
     /// Returns false if the record's partition is full now.
     #[inline]
     fn admit(&self, state: &mut State, slot: SlotId, record: ConsumedRecord, time: Duration) -> bool {
-        let id = TopicIdPartition {
-            topic_id: record.topic_id,
-            partition: PartitionIndex(record.partition),
-        };
+        let id = partition_of(&record);
         let source = match state.sources.get_mut(&id) {
             Some(source) if record.ticket.is_of(&source.grant) => source,
             _ => {
@@ -256,7 +263,13 @@ impl Pool {
         state.taken_bytes += bytes;
         let entry = Entry {
             record: Arc::new(record),
-            history: None,
+            history: state.refused.get(&(id, offset)).map(|reason| {
+                Box::new(History {
+                    failure: Some(reason.clone()),
+                    is_refused: true,
+                    ..History::default()
+                })
+            }),
             slot,
             sweeps: 0,
         };
@@ -429,6 +442,15 @@ impl Pool {
         results
     }
 
+    /// Makes a record fail permanently when it comes again.
+    pub(super) fn refuse(&self, record: &ConsumedRecord, reason: String) {
+        let refused = &mut self.state.lock().refused;
+        if refused.len() >= MAX_REFUSED {
+            refused.pop_first();
+        }
+        refused.insert((partition_of(record), Offset(record.offset)), reason);
+    }
+
     /// Lets no further record start. The first error is the runner's result.
     pub(super) fn stop(&self, error: Option<Error>) {
         let state = &mut *self.state.lock();
@@ -438,5 +460,12 @@ impl Pool {
             state.scheduler.revoke(*id);
         }
         self.news.notify_one();
+    }
+}
+
+const fn partition_of(record: &ConsumedRecord) -> TopicIdPartition {
+    TopicIdPartition {
+        topic_id: record.topic_id,
+        partition: PartitionIndex(record.partition),
     }
 }

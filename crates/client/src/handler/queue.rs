@@ -56,7 +56,7 @@ where
     let worker = tokio::select! {
         biased;
         () = &mut stop => return Ok(()),
-        built = queue.build() => built?,
+        built = call::started(|| queue.clone().build()) => built?,
     };
     let monitor = DropGuard::new(monitor, |monitor| monitor.end());
     let shared = Arc::new(Shared {

@@ -1,25 +1,46 @@
 //! Commits the outputs of a group's handlers with their inputs, one transaction after another.
+//!
+//! If the cluster refuses an output, the next transactions take half as many inputs, until the one
+//! with that output is alone. That input then fails permanently.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tidelog_types::ErrorCode;
 
+use super::call::place;
+use super::dead_letters;
 use super::pool::{Entry, Pool};
 use crate::backoff;
-use crate::error::{Error, Result};
+use crate::client::Client;
+use crate::consumer::Consumer;
+use crate::error::{Error, ErrorKind, Result};
 use crate::grant::Ticket;
+use crate::record::ConsumedRecord;
 use crate::transaction::TransactionalProducer;
 
 /// Time for which a killed instance can hold up committed readers. No handler runs within it.
-pub(super) const TIMEOUT: Duration = Duration::from_secs(15);
+const TIMEOUT: Duration = Duration::from_secs(15);
 /// Size of the outputs at which a transaction takes no further input.
 const MAX_BYTES: usize = 2 * 1024 * 1024;
 
+/// An input of a transaction. Its ticket keeps the partition from moving.
+struct Input {
+    record: Arc<ConsumedRecord>,
+    is_dead: bool,
+    _hold: Ticket,
+}
+
+pub(super) async fn open(client: &Client, id: &str, consumer: &Consumer) -> Result<TransactionalProducer> {
+    let producer = client.transactions(id).timeout(TIMEOUT).consumer(consumer);
+    producer.max_request_size(dead_letters::MAX_BYTES).build().await
+}
+
 /// Runs until `is_done` is set and nothing is left, or until a commit fails permanently.
 pub(super) async fn commit_results(pool: &Pool, mut producer: TransactionalProducer, is_done: &AtomicBool) {
-    let (mut pauses, mut results) = (backoff::delays(), VecDeque::new());
+    let (mut pauses, mut results, mut max_inputs) = (backoff::delays(), VecDeque::new(), usize::MAX);
     loop {
         let is_last = is_done.load(Ordering::Acquire);
         results.retain(|(entry, _): &(Entry, Ticket)| entry.record.is_current());
@@ -33,25 +54,70 @@ pub(super) async fn commit_results(pool: &Pool, mut producer: TransactionalProdu
             pool.results.notified().await;
             continue;
         }
-        match commit(&mut producer, &mut results).await {
-            Ok(()) => pauses = backoff::delays(),
-            Err(error) if is_passing(&error) && !is_last => {
-                tracing::warn!(%error, "a transaction has failed, so its handlers will run again");
-                crate::runtime::sleep(pauses.next().unwrap_or(backoff::LONGEST)).await;
+        pool.state
+            .lock()
+            .committing
+            .get_or_insert((pool.began.elapsed(), None));
+        let mut inputs = Vec::new();
+        let Err(error) = commit(&mut producer, (&mut results, max_inputs), &mut inputs).await else {
+            (pauses, max_inputs) = (backoff::delays(), max_inputs.saturating_mul(2));
+            pool.state.lock().committing = None;
+            continue;
+        };
+        if let Some((_, failure)) = &mut pool.state.lock().committing {
+            *failure = Some(error.clone());
+        }
+        let passing = match inputs.as_slice() {
+            // The partition's next owner has these records.
+            _ if is_last && error.code() == Some(ErrorCode::FencedMemberEpoch) => Ok(()),
+            _ if is_last => Err(error),
+            [input] if is_about_output(&error) && input.is_dead => {
+                Err(error.context(format!("the dead letter of {}", place(&input.record))))
             }
-            Err(error) => return pool.stop(Some(error)),
+            [input] if is_about_output(&error) => {
+                pool.refuse(
+                    &input.record,
+                    format!("the cluster has refused its output: {error}"),
+                );
+                pool.state.lock().committing = None;
+                Ok(())
+            }
+            [_, _, ..] if is_about_output(&error) => {
+                max_inputs = inputs.len() / 2;
+                Ok(())
+            }
+            // The cluster forgets an id that has been unused for a week.
+            _ if error.code() == Some(ErrorCode::InvalidProducerIdMapping) => producer.reopen().await,
+            _ if is_passing(&error) => {
+                tracing::warn!(%error, "a transaction has failed, so its handlers will run again");
+                inputs.clear();
+                crate::runtime::sleep(pauses.next().unwrap_or(backoff::LONGEST)).await;
+                Ok(())
+            }
+            _ => Err(error),
+        };
+        if let Some(error) = passing.err().filter(|error| is_last || !error.is_retriable()) {
+            return pool.stop(Some(error));
         }
     }
 }
 
-/// Commits the first results.
-async fn commit(producer: &mut TransactionalProducer, results: &mut VecDeque<(Entry, Ticket)>) -> Result<()> {
+/// Commits the first results, and moves their records to `inputs`.
+async fn commit(
+    producer: &mut TransactionalProducer,
+    (results, max_inputs): (&mut VecDeque<(Entry, Ticket)>, usize),
+    inputs: &mut Vec<Input>,
+) -> Result<()> {
     let (mut transaction, mut bytes) = (producer.begin().await?, 0);
-    let mut holds = Vec::new();
-    while let Some((entry, hold)) = results.pop_front_if(|_| bytes < MAX_BYTES) {
-        holds.push(hold);
+    while let Some((entry, hold)) = results.pop_front_if(|_| bytes < MAX_BYTES && inputs.len() < max_inputs) {
+        let history = entry.history.unwrap_or_default();
         transaction.covers(&entry.record);
-        for output in entry.history.map_or_default(|history| history.outputs) {
+        inputs.push(Input {
+            record: entry.record,
+            is_dead: history.dead_after.is_some(),
+            _hold: hold,
+        });
+        for output in history.outputs {
             bytes += output.size_bytes();
             // The commit returns the failure.
             if transaction.enqueue(output).await.is_err() {
@@ -62,12 +128,29 @@ async fn commit(producer: &mut TransactionalProducer, results: &mut VecDeque<(En
     transaction.commit().await
 }
 
+/// True if the transaction could succeed without one of its outputs.
+fn is_about_output(error: &Error) -> bool {
+    use ErrorCode::{InvalidRecord, MessageTooLarge};
+    matches!(
+        error.kind(),
+        ErrorKind::InvalidArgument | ErrorKind::Refused(MessageTooLarge | InvalidRecord)
+    )
+}
+
 /// True if a later transaction may succeed.
 fn is_passing(error: &Error) -> bool {
-    use ErrorCode::{FencedMemberEpoch, InvalidProducerEpoch, TransactionAbortable, UnknownMemberId};
+    use ErrorCode::{
+        FencedMemberEpoch, InvalidProducerEpoch, TransactionAbortable, UnknownMemberId, UnknownTopicId,
+    };
     error.is_retriable()
         || matches!(
             error.code(),
-            Some(FencedMemberEpoch | UnknownMemberId | TransactionAbortable | InvalidProducerEpoch)
+            Some(
+                FencedMemberEpoch
+                    | UnknownMemberId
+                    | TransactionAbortable
+                    | InvalidProducerEpoch
+                    | UnknownTopicId
+            )
         )
 }

@@ -90,6 +90,11 @@ impl Watch<'_> {
 /// Describes the record that is stuck worst, if there is one.
 fn stuck(state: &State, time: Duration) -> Option<String> {
     let is_old = |since: Duration| since + STUCK_AFTER <= time;
+    if let Some((since, failure)) = state.committing.as_ref().filter(|(since, _)| is_old(*since)) {
+        let (seconds, why) = (time.saturating_sub(*since).as_secs(), failure.as_ref());
+        let why = why.map_or_else(|| "check the cluster's health".to_owned(), ToString::to_string);
+        return Some(format!("no transaction has committed for {seconds} s: {why}"));
+    }
     let failing = || (state.scheduler.failed()).filter(|(job, is_retried)| !is_retried || is_old(job.since));
     let hanging = || state.scheduler.turns().filter(|(.., started)| is_old(*started));
     let first = match failing().min_by_key(|(job, is_retried)| (*is_retried, job.since)) {
@@ -113,7 +118,7 @@ fn stuck(state: &State, time: Duration) -> Option<String> {
                 state
                     .sources
                     .get(&id)
-                    .map_or("a lost partition", |source| source.topic.as_str()),
+                    .map_or_else(|| id.topic_id.to_string(), |source| source.topic.to_string()),
                 id.partition
             )
         }

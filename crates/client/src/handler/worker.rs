@@ -18,8 +18,6 @@ use crate::failure::Failure;
 use crate::producer::Producer;
 use crate::record::Record;
 
-/// The broker's default for the size of a batch. A larger output would abort every transaction.
-const MAX_OUTPUT_BYTES: usize = 1024 * 1024;
 /// Time for which a worker keeps its thread while its handlers never wait.
 const TIME_SLICE: Duration = Duration::from_millis(1);
 
@@ -70,7 +68,14 @@ impl Worker {
         R: Future<Output = Result<Vec<Record>, Failure>> + Send,
     {
         let history = &mut turn.first.value.history;
-        history.take_if(|history| history.dead_after.is_none());
+        let last = history.take_if(|history| history.dead_after.is_none());
+        if let Some(reason) = last.filter(|last| last.is_refused).and_then(|last| last.failure) {
+            self.pool.spread(&mut self.pool.state.lock());
+            return (
+                Box::pin(self.failed(&mut turn.first, true, Failure::permanent(reason))).await,
+                true,
+            );
+        }
         if history.is_some() {
             self.pool.spread(&mut self.pool.state.lock());
             return (Box::pin(self.bury(&mut turn.first)).await, true);
@@ -94,7 +99,7 @@ impl Worker {
             }
             polled
         });
-        let outcome = match result.await.and_then(checked) {
+        let outcome = match result.await {
             Ok(outputs) => self.finished(&mut turn.first.value, outputs),
             Err(failure) => Box::pin(self.failed(&mut turn.first, turn.rest.is_empty(), failure)).await,
         };
@@ -196,16 +201,3 @@ impl Worker {
 /// The end of a message about a blocked record.
 pub(super) const BLOCKED: &str = "the records that must follow it wait until the handler is fixed and \
                                   restarted; to go on without it, set `dead_letters` or `give_up`";
-
-fn checked(outputs: Vec<Record>) -> Result<Vec<Record>, Failure> {
-    match outputs
-        .iter()
-        .find(|output| output.size_bytes() > MAX_OUTPUT_BYTES)
-    {
-        Some(large) => Err(Failure::permanent(format!(
-            "its output for topic {} is larger than {MAX_OUTPUT_BYTES} bytes",
-            large.topic
-        ))),
-        None => Ok(outputs),
-    }
-}

@@ -146,6 +146,13 @@ impl TransactionalProducer {
         }
     }
 
+    /// Begins a new instance, after the cluster has forgotten the id.
+    pub(crate) async fn reopen(&mut self) -> Result<()> {
+        self.session = self.session.reopened().await?;
+        (self.sender, self.unconfirmed) = (None, None);
+        Ok(())
+    }
+
     /// Has the coordinator confirm the end of the last transaction. See [`Session::end`].
     async fn confirm(&mut self) -> Result<Option<Error>> {
         if let Some(task) = self.ending.take() {

@@ -25,6 +25,7 @@ pub(super) struct Session {
     coordinator: Redirects,
     /// The time for which a call is retried.
     retry_for: Duration,
+    open_for: Duration,
 }
 
 impl Session {
@@ -45,7 +46,19 @@ impl Session {
             identity,
             coordinator,
             retry_for,
+            open_for,
         })
+    }
+
+    /// Begins a new instance of the same id.
+    pub(super) async fn reopened(&self) -> Result<Self> {
+        Self::open(
+            self.client.clone(),
+            self.id.clone(),
+            self.open_for,
+            self.retry_for,
+        )
+        .await
     }
 
     /// Ends the current transaction. It may be repeated after an error. If the cluster has aborted
@@ -85,6 +98,11 @@ impl Session {
             {
                 Ok(()) => return Ok(positions),
                 Err(error) => {
+                    if error.is_unknown_topic() {
+                        let metadata = &self.client.inner.metadata;
+                        metadata.request_refresh();
+                        source.check_topics(&positions, |id| metadata.snapshot().is_deleted(id))?;
+                    }
                     tries
                         .backoff(error.context(format!("group {}", source.group)))
                         .await?;

@@ -39,6 +39,7 @@ pub(super) struct Source<'a> {
 }
 
 /// One format's part of a codec. It lacks the direction that the codec lacks.
+#[expect(clippy::struct_field_names, reason = "the registry calls this the format")]
 struct Format<T> {
     format: SchemaFormat,
     write: Option<Loader<Write<T>>>,

@@ -10,7 +10,7 @@ use tidelog_types::{Offset, TopicIdPartition};
 
 use super::{Job, Turn};
 
-#[expect(clippy::disallowed_types, reason = "its hasher has no seed, so a run replays")]
+/// Its hasher has no seed, so a run replays.
 type Lanes<T> = std::collections::HashMap<u64, VecDeque<Job<T>>, BuildHasherDefault<LaneHasher>>;
 
 /// Only spreads a lane's bits, since a lane is a hash already.
@@ -19,9 +19,9 @@ struct LaneHasher(u64);
 
 impl Hasher for LaneHasher {
     fn write(&mut self, bytes: &[u8]) {
-        bytes
-            .iter()
-            .for_each(|byte| self.write_u64(self.0 ^ u64::from(*byte)));
+        for byte in bytes {
+            self.write_u64(self.0 ^ u64::from(*byte));
+        }
     }
 
     fn write_u64(&mut self, lane: u64) {

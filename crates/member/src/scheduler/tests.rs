@@ -90,7 +90,10 @@ fn records_of_a_failed_batch_run_one_by_one() {
         scheduler.retry_due(PAUSE);
     }
     assert_eq!(calls, [&[0, 1][..], &[0], &[1], &[2, 3], &[4]]);
-    assert_eq!((scheduler.unfinished(), scheduler.bytes), (0, 0));
+    assert_eq!(
+        (scheduler.unfinished(), scheduler.partitions[&p(0)].bytes),
+        (0, 0)
+    );
 }
 
 #[test]
@@ -118,7 +121,10 @@ fn results_wait_for_earlier_records_and_end_at_a_dropped_one() {
     scheduler.end(turns.pop().unwrap(), Outcome::Kept(5), NOW);
     assert!(start_all(&mut scheduler).is_empty());
     assert_eq!(scheduler.take_results(), [0, 1]);
-    assert_eq!((scheduler.unfinished(), scheduler.bytes), (0, 0));
+    assert_eq!(
+        (scheduler.unfinished(), scheduler.partitions[&p(0)].bytes),
+        (0, 0)
+    );
 }
 
 #[test]
@@ -143,4 +149,12 @@ fn full_partition_leaves_memory_to_the_others() {
     assert_eq!(admitted.count() + 1, 5);
     assert!(!scheduler.wants_more(p(0)) && scheduler.wants_more(p(1)));
     assert!(scheduler.admit(p(1), job(0)));
+}
+
+#[test]
+fn partition_that_filled_the_memory_alone_starves_no_later_one() {
+    let mut scheduler = Scheduler::new(settings(Order::Partition));
+    assert!(!scheduler.admit(p(0), Job::new(Offset(0), None, 1000, 0, NOW)));
+    scheduler.set_partition_count(2);
+    assert!(scheduler.admit(p(1), Job::new(Offset(0), None, 100, 0, NOW)) && scheduler.wants_more(p(1)));
 }

@@ -23,7 +23,7 @@ impl Rig {
         rig
     }
 
-    fn change(&mut self, change: Change) {
+    pub(super) fn change(&mut self, change: Change) {
         let mut image = ClusterImage::clone(&self.metadata);
         image.replay(MetadataIndex(image.index.0 + 1), &[change]);
         self.follow(Arc::new(image));

@@ -188,7 +188,7 @@ impl Leaders {
     ) -> Option<T> {
         let topic = self.image.topic(id.topic_id)?;
         may_have_stale(topic, || self.now.wall_ms)
-            .then(|| rule(&mut self.stale, Visit::new(reader, topic, id.partition)))
+            .then(|| rule(&mut self.stale, Visit::new((reader, 0), topic, id.partition)))
     }
 
     pub(super) fn delete(&mut self, topic_id: TopicId, at_once: bool) {

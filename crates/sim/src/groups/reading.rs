@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidelog_group::stale::{StalePosition, StalePositions};
+use tidelog_group::stale::{StalePosition, StalePositions, Verdict};
 use tidelog_group::starts::{Lookup, Reader};
 use tidelog_group::{Command, MemberEpoch, MemberId, OffsetToCommit, Reply};
 use tidelog_types::{GroupId, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicIdPartition, TopicName};
@@ -129,7 +129,8 @@ impl Reading {
                     .filter(|_| named.0 == *deleted)?
                     .topic_id,
                 partition: named.1,
-                offset: cursor.position?.0,
+                offset: Some(cursor.position?.0).filter(|offset| *offset > Offset::ZERO)?,
+                port: 0,
             })
         });
         let (mut positions, now) = (positions.collect(), site.leaders.now.monotonic);
@@ -269,10 +270,12 @@ impl Fetch<'_> {
             }
         }
         let leaders = &mut site.leaders;
-        if leaders.with_stale(self.reader, id, |stale, visit| stale.refuses(visit, offset)) == Some(true) {
+        if leaders.with_stale(self.reader, id, |stale, visit| stale.fetched(visit, offset))
+            == Some(Verdict::Refuse)
+        {
             (offset, epoch) = self.look_up(site);
             site.leaders
-                .with_stale(self.reader, id, |stale, visit| stale.refuses(visit, offset));
+                .with_stale(self.reader, id, |stale, visit| stale.fetched(visit, offset));
             if self.program.library.protocol == Protocol::Assign {
                 cursor.origin = Some(id.topic_id);
             }

@@ -151,11 +151,11 @@ impl Tools<'_> {
     }
 
     /// Calls all brokers at once. Returns their replicas, each with its broker's address.
-    async fn order<'a>(
+    async fn order(
         self,
-        orders: Orders<'a>,
+        orders: Orders<'_>,
         request: impl Fn(Vec<u32>) -> v1::RefillPartitionsRequest,
-    ) -> Result<Vec<(&'a str, Replica)>> {
+    ) -> Result<Vec<(&str, Replica)>> {
         let patient = self.0.clone().timeout(REFILL_TIMEOUT);
         let (mut addresses, mut calls) = (Vec::new(), Vec::new());
         for (address, partitions) in orders {

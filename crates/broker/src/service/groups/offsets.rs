@@ -297,7 +297,11 @@ impl<L: StateLog> GroupService<L> {
                 .committed
                 .iter()
                 .map(|one| (id_of(one), one.committed.offset));
-            let all = stored.chain(offsets.from_log_start.iter().map(|id| (*id, Offset::ZERO)));
+            let stored: Vec<_> = stored.collect();
+            Box::pin(rounds.withdraw_stale(&query.reader, &stored)).await;
+            let all = stored
+                .into_iter()
+                .chain(offsets.from_log_start.iter().map(|id| (*id, Offset::ZERO)));
             rounds.note_resumed(
                 &group,
                 &all.filter(|(id, _)| offsets.owned.contains(id))

@@ -16,7 +16,7 @@ use tidelog_group::assigners::Assigners;
 use tidelog_group::beginnings::Beginnings;
 use tidelog_group::holds::{Pause, give_way};
 use tidelog_group::progress::{GroupPositions, Log, Logs, Passage, Report, Tracker};
-use tidelog_group::stale::{StalePositions, Visit};
+use tidelog_group::stale::{StalePosition, StalePositions, Visit};
 use tidelog_group::starts::{Reader, TURN_TIME};
 use tidelog_group::{Observation, OffsetToCommit};
 use tidelog_metadata::Metadata;
@@ -222,8 +222,28 @@ impl GroupRounds {
         let found = image.topic_by_name(&commit.topic).zip(commit.offset);
         found.filter(|_| is_bare).is_some_and(|(topic, offset)| {
             let has = |stale: &mut StalePositions, visit: Visit<'_>| stale.has(visit, offset);
-            self.replicas.with_stale(reader, (topic, commit.partition), has) == Some(true)
+            self.replicas
+                .with_stale((reader, 0), (topic, commit.partition), has)
+                == Some(true)
         })
+    }
+
+    /// Notes the offsets that a reader gets from its group. They are valid even if it had the same
+    /// positions in a deleted topic.
+    pub(super) async fn withdraw_stale(&self, reader: &Reader, offsets: &[(TopicIdPartition, Offset)]) {
+        let image = self.metadata.image();
+        let withdrawn = offsets.iter().filter_map(|&(id, offset)| {
+            let topic = image.topic(id.topic_id)?;
+            let has = |stale: &mut StalePositions, visit: Visit<'_>| stale.has(visit, offset);
+            let has = self
+                .replicas
+                .with_stale((|| reader.clone(), 0), (topic, id.partition), has)?;
+            has.then(|| StalePosition::withdrawal(topic, id.partition))
+        });
+        let withdrawn: Vec<_> = withdrawn.collect();
+        if !withdrawn.is_empty() {
+            self.brokers.report_stale(reader.clone(), withdrawn).await;
+        }
     }
 
     /// Notes that a commit without a member was queued.

@@ -55,14 +55,14 @@ impl LogService {
             if runs.last().is_none_or(|(last, ..)| *last != topic) {
                 let found = topic.find_authorized(&image, caller, Operation::Read);
                 let found = found.inspect_err(|_| {
-                    failed.extend(stale::in_deleted(&image, caller, (&topic, index), offset))
+                    failed.extend(stale::in_deleted(&image, caller, (&topic, index), offset));
                 })?;
                 runs.push((topic, found, 0));
             }
             let (topic, found, count) = runs.last_mut().expect("the topic has a run");
             let id = self.partition_of(found, index)?;
             if stale::may_confuse(topic) {
-                self.check_position(caller, (found, index), offset)?;
+                self.check_position(caller, (found, index), offset, &mut failed)?;
             }
             *count += 1;
             Ok(id)
@@ -111,7 +111,7 @@ impl LogService {
                 if let Some(Err(refused)) = &allowed {
                     *result = Err(refused.clone());
                 } else if result.is_err() && stale::may_confuse(&topic) {
-                    failed.push(stale::position(&found, id.partition, offset));
+                    failed.extend(stale::position(caller, (&found, id.partition), offset));
                 }
             }
         }

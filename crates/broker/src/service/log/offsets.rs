@@ -166,15 +166,19 @@ impl LogService {
                 let reader = || caller.reader();
                 if query.at == OffsetQuery::Latest {
                     // A reader that was made to start again is owed the records before the end.
-                    let owed = match replicas.with_stale(reader, named, StalePositions::starts_again) {
-                        Some(true) => Offset::ZERO,
-                        _ => replicas.end_for(&reader(), target.id, found.offset),
-                    };
+                    let owed =
+                        match replicas.with_stale((reader, caller.port), named, StalePositions::starts_again)
+                        {
+                            Some(true) => Offset::ZERO,
+                            _ => replicas.end_for(&reader(), target.id, found.offset),
+                        };
                     if owed < found.offset {
                         (found.offset, found.record_epoch) = (owed.max(partition.log_start()?), None);
                     }
                 }
-                replicas.with_stale(reader, named, |stale, visit| stale.found(visit, found.offset));
+                replicas.with_stale((reader, caller.port), named, |stale, visit| {
+                    stale.found(visit, found.offset);
+                });
             }
             Ok(found)
         };

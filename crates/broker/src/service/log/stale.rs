@@ -2,7 +2,7 @@
 
 use tidelog_cluster::image::{ClusterImage, TopicImage};
 use tidelog_cluster::level::SEVENTH;
-use tidelog_group::stale::{StalePosition, StalePositions, Visit};
+use tidelog_group::stale::{StalePosition, StalePositions, Verdict, Visit};
 use tidelog_types::{ErrorCode, Offset, PartitionIndex, Refusal};
 
 use super::LogService;
@@ -14,13 +14,17 @@ pub(super) const fn may_confuse(topic: &TopicRef) -> bool {
     !matches!(topic, TopicRef::Named { id: Some(_), .. })
 }
 
-pub(super) fn position(topic: &TopicImage, partition: PartitionIndex, offset: Offset) -> StalePosition {
-    StalePosition {
-        topic: topic.name.clone(),
-        topic_id: topic.id,
-        partition,
+/// Returns a caller's position, unless it is at the start anyway.
+pub(super) fn position(
+    caller: &Caller,
+    (topic, partition): (&TopicImage, PartitionIndex),
+    offset: Offset,
+) -> Option<StalePosition> {
+    (offset > Offset::ZERO).then(|| StalePosition {
         offset,
-    }
+        port: caller.port,
+        ..StalePosition::withdrawal(topic, partition)
+    })
 }
 
 /// Returns the position of a fetch whose topic was not found, if that topic is a deleted one.
@@ -38,7 +42,7 @@ pub(super) fn in_deleted(
         TopicRef::Named { .. } => return None,
     };
     let is_readable = deleted.partition(partition).is_some() && caller.may(Operation::Read, &deleted.name);
-    is_readable.then(|| position(deleted, partition, offset))
+    position(caller, (deleted, partition), offset).filter(|_| is_readable)
 }
 
 impl LogService {
@@ -48,14 +52,17 @@ impl LogService {
         caller: &Caller,
         partition: (&TopicImage, PartitionIndex),
         offset: Offset,
+        reports: &mut Vec<StalePosition>,
     ) -> Result<(), Refusal> {
-        let refuses = |stale: &mut StalePositions, visit: Visit<'_>| stale.refuses(visit, offset);
-        if self
+        let fetched = |stale: &mut StalePositions, visit: Visit<'_>| stale.fetched(visit, offset);
+        let verdict = self
             .shared
             .replicas
-            .with_stale(|| caller.reader(), partition, refuses)
-            != Some(true)
-        {
+            .with_stale((|| caller.reader(), caller.port), partition, fetched);
+        if verdict == Some(Verdict::Withdraw) {
+            reports.push(StalePosition::withdrawal(partition.0, partition.1));
+        }
+        if verdict != Some(Verdict::Refuse) {
             return Ok(());
         }
         let text = format!(
@@ -69,7 +76,7 @@ impl LogService {
     /// The response waits for that, so that the next leader knows them before the reader comes.
     pub(super) async fn report_stale(&self, caller: &Caller, mut positions: Vec<StalePosition>) {
         let image = self.image();
-        positions.retain(|position| image.topic(position.topic_id).is_none());
+        positions.retain(|one| one.offset == Offset::ZERO || image.topic(one.topic_id).is_none());
         if image.feature_level >= SEVENTH && !positions.is_empty() {
             self.shared.brokers.report_stale(caller.reader(), positions).await;
         }

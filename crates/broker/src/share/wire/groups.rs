@@ -110,7 +110,11 @@ pub(super) fn turn_from(request: peer::ShareTurn) -> Option<TurnRequest> {
 pub(super) fn stale_to(reader: &Reader, positions: &[StalePosition]) -> peer::ShareStale {
     let position = |one: &StalePosition| {
         let (topic_id, partition) = (one.topic_id, one.partition);
-        position_to((TopicIdPartition { topic_id, partition }, one.offset))
+        let range = position_to((TopicIdPartition { topic_id, partition }, one.offset));
+        peer::ShareRange {
+            last: one.port.into(),
+            ..range
+        }
     };
     peer::ShareStale {
         user: reader.user.as_ref().map(ToString::to_string),
@@ -129,6 +133,7 @@ pub(super) fn stale_from(call: peer::ShareStale) -> Option<Call> {
             topic_id: id.topic_id,
             partition: id.partition,
             offset,
+            port: range.last.try_into().ok()?,
         })
     });
     let positions = positions.collect::<Option<_>>()?;

@@ -160,7 +160,8 @@ impl Reconciler {
             let released = grant.released.notified();
             let (now, is_waiting) = self.shared.polls();
             let is_held = self.shared.with_slots(|slots| {
-                let has_moved_on = if slots.has_marker {
+                let is_for_handlers = slots.by_id.get(&id).is_some_and(|slot| slot.is_for_handlers);
+                let has_moved_on = if slots.has_marker || is_for_handlers {
                     !grant.is_held()
                 } else {
                     is_waiting || now > polls
