@@ -166,6 +166,9 @@ impl GroupConsumerBuilder {
         R: Future<Output = Result<Option<u64>, Failure>> + Send + 'static,
     {
         self.store = Some(Store::new(next_offset));
+        // The store would take the records below an offset beyond the end for finished ones.
+        self.fetch.on_trimmed = Some(self.fetch.on_trimmed());
+        self.fetch.auto_offset_reset = OffsetReset::None;
         self.auto_commit.get_or_insert(Duration::from_secs(1));
         self
     }

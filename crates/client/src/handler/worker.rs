@@ -177,6 +177,10 @@ impl Worker {
             Some(producer) => match producer.send(copy).await {
                 Ok(_) => Outcome::Finished,
                 Err(error) => {
+                    if error.is_unknown_topic() {
+                        // The retry reports a topic that is still missing.
+                        let _ = dead_letters::prepare(&self.client, topic).await;
+                    }
                     let record = place(&job.value.record);
                     self.warn(&format!(
                         "the dead letter of {record} was not stored: {error}; it will be retried"
