@@ -15,8 +15,10 @@ const TIMEOUT: Duration = Duration::from_secs(90);
 const DAY: Duration = Duration::from_hours(24);
 const RECORDS: usize = 100;
 const READ: usize = 10;
-/// After a restart, a log's last 256 KiB count as just appended, unless a batch fills them.
 const VALUE_BYTES: usize = 50_000;
+/// After a restart, a log's last 256 KiB count as just appended, unless a batch fills them. The
+/// last record does, however the producer has batched the others.
+const LAST_VALUE_BYTES: usize = 270_000;
 
 /// One broker, and a group `billing` that has read a few records of each of its topics.
 struct Site {
@@ -39,7 +41,8 @@ impl Site {
     fn fill(&self, topic: &str, flags: &[&str]) -> Result<()> {
         self.program
             .ok(&[&["topic", "create", topic, "-p", "1"], flags].concat())?;
-        let lines = format!("{}\n", "x".repeat(VALUE_BYTES)).repeat(RECORDS);
+        let lines = format!("{}\n", "x".repeat(VALUE_BYTES)).repeat(RECORDS - 1);
+        let lines = format!("{lines}{}\n", "x".repeat(LAST_VALUE_BYTES));
         let produce = ["produce", topic, "--compression", "none"];
         let produced = self.program.run_with_input(&produce, &lines)?;
         ensure!(produced.status.success(), "{produced:?}");

@@ -126,7 +126,6 @@ mod tests {
             "consume --from beginning",
             "consume flights --from yesterday",
             "consume flights --from -5",
-            "dev --port 0",
             "consume flights -g g -p 1 --from beginning",
             "consume flights --from beginning -o json -f %v",
             "bench latency --rate 0",
