@@ -45,8 +45,11 @@ pub(crate) fn check() -> Result<()> {
     )
 }
 
+/// The client's module `testing` counts too: it starts the program for a user's tests.
 fn is_test(path: &Path) -> bool {
-    path.components().any(|part| part.as_os_str() == "tests") || path.ends_with("tests.rs")
+    path.components().any(|part| part.as_os_str() == "tests")
+        || path.ends_with("tests.rs")
+        || path == Path::new("crates/client/src/testing.rs")
 }
 
 /// True if a non-comment line contains a flag such as `--bootstrap`, or a command such as `tidelog

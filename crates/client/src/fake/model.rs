@@ -185,7 +185,7 @@ impl Model {
 pub(super) fn refusal(code: ErrorCode) -> v1::Error {
     v1::Error {
         code: code.number(),
-        message: "as the test wants".to_owned(),
+        message: "as the test requires".to_owned(),
         ..Default::default()
     }
 }

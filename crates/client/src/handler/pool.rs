@@ -426,7 +426,7 @@ impl Pool {
         self.wake(state);
     }
 
-    /// Removes the records whose outputs can be committed now. Each keeps its partition from moving.
+    /// Removes the records whose outputs can be committed now. Each still holds its partition.
     pub(super) fn take_results(&self) -> Vec<(Entry, Ticket)> {
         let (state, now) = (&mut *self.state.lock(), Instant::now());
         self.follow(state, self.feed.status([], now));

@@ -365,7 +365,7 @@ async fn panicking_hook_ends_consumer_with_error() {
     struct Panics;
     impl RebalanceListener for Panics {
         async fn assigned(&self, _: &[TopicPartition]) {
-            panic!("as the test wants")
+            panic!("as the test requires")
         }
     }
     let mut cluster = cluster(1).await;

@@ -210,7 +210,7 @@ async fn failed_lookup_of_a_stored_offset_is_retried_and_its_start_is_committed(
         assert_eq!((at.topic_id, at.partition), (topic_id("t"), 0));
         match calls.fetch_add(1, std::sync::atomic::Ordering::Relaxed) {
             0 => Err("the database is down".into()),
-            1 => panic!("as the test wants"),
+            1 => panic!("as the test requires"),
             _ => Ok(Some(7)),
         }
     };
