@@ -61,7 +61,7 @@ pub enum ErrorKind {
 /// }
 /// assert!(!worth_another_try(&Error::new(ErrorKind::Closed, "the producer was closed")));
 /// ```
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct Error {
     kind: ErrorKind,
     message: Arc<Explanation>,
@@ -362,6 +362,16 @@ impl fmt::Display for Error {
             f.write_str(" (the record may have been written)")?;
         }
         Ok(())
+    }
+}
+
+/// Shows the message too, since a `main` that returns an error prints this.
+impl fmt::Debug for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.kind {
+            ErrorKind::Refused(_) => write!(f, "{self}"),
+            kind => write!(f, "{kind:?}: {self}"),
+        }
     }
 }
 

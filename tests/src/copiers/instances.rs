@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
-use tidelog_client::{Client, OffsetReset, Record};
+use tidelog_client::{Client, Delivery, OffsetReset, Record};
 use tokio::process::{Child, ChildStdin};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -26,7 +26,9 @@ const RESTART_PAUSE: Duration = Duration::from_secs(1);
 const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(15);
 /// Maximum number of inputs in a Rust copier's transaction. With one, it would fall behind.
 const MAX_RECORDS: usize = 50;
-/// Time for which it waits for a further input.
+/// The longest time that a handler takes, in milliseconds.
+const MAX_WORK_MS: u64 = 1000;
+/// Time for which a copier waits for a further input.
 const LINGER: Duration = Duration::from_millis(5);
 
 /// A client library, and its way to the cluster.
@@ -95,7 +97,7 @@ impl Library {
     ) -> Result<usize> {
         let (mut zombies, mut count) = ([None::<Instance>, None], 0);
         while !is_done.is_cancelled() {
-            let mut instance = self.start(format!("{}-{slot}", self.output()))?;
+            let mut instance = self.start(slot)?;
             count += 1;
             let (life, stays) = (
                 Duration::from_secs(rand::random_range(LIFE_S)),
@@ -120,11 +122,16 @@ impl Library {
         Ok(count)
     }
 
-    fn start(&self, id: String) -> Result<Instance> {
+    fn start(&self, slot: u32) -> Result<Instance> {
+        let id = format!("{}-{slot}", self.output());
         let (command, brokers) = match self {
             Self::Tidelog(client) => {
                 let mut task = JoinSet::new();
-                task.spawn(copy(client.clone(), self.output(), id));
+                if slot.is_multiple_of(2) {
+                    task.spawn(copy(client.clone(), self.output(), id));
+                } else {
+                    task.spawn(handle(client.clone(), self.output(), id));
+                }
                 return Ok(Instance::Task(task));
             }
             Self::Librdkafka {
@@ -174,6 +181,26 @@ impl Instance {
             let _ = kill_process(pid, signal);
         }
     }
+}
+
+/// Copies by a handler, whose calls end in any order, and sometimes fail.
+async fn handle(client: Client, output: String, id: String) -> tidelog_client::Result<()> {
+    let member = client.group(&output).topics([INPUT]).instance_id(&id);
+    let handler = async move |record: Delivery| {
+        sleep(Duration::from_millis(rand::random_range(0..MAX_WORK_MS))).await;
+        if rand::random_ratio(1, 10) {
+            return Err("this attempt fails on purpose".into());
+        }
+        let value = record.value.clone().unwrap_or_default();
+        let partitions = places(String::from_utf8_lossy(&value).parse()?).into_iter();
+        let copies =
+            partitions.map(|partition| Record::to(&output).partition(partition).value(value.clone()));
+        Ok(copies.collect::<Vec<_>>())
+    };
+    let runner = member.concurrency(MAX_RECORDS);
+    runner
+        .run_transactional(id, std::future::pending::<()>(), handler)
+        .await
 }
 
 async fn copy(client: Client, output: String, id: String) -> tidelog_client::Result<()> {

@@ -7,9 +7,9 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use futures::StreamExt as _;
 use parking_lot::Mutex;
-use tidelog_client::consumer::{Assignment, GroupConsumerBuilder};
+use tidelog_client::consumer::{Assignment, GroupConsumerBuilder, StoredOffset};
 use tidelog_client::handler::Order;
-use tidelog_client::{Client, Consumer, Delivery, NewTopic};
+use tidelog_client::{Client, ConsumedRecord, Consumer, Delivery, NewTopic};
 use tidelog_tests::steps::transactions::{TIMEOUT, becomes, create, record, start};
 use tidelog_tests::wait;
 use tokio::sync::mpsc;
@@ -19,7 +19,7 @@ use tokio::time::timeout;
 const LONG_WORK: Duration = Duration::from_secs(5);
 
 /// The next offset of each topic id and partition.
-type Database = Arc<Mutex<BTreeMap<(String, u32), u64>>>;
+type Database = Arc<Mutex<BTreeMap<(String, u32), StoredOffset>>>;
 
 async fn fill(client: &Client, count: u32) -> Result<()> {
     client
@@ -35,6 +35,13 @@ async fn fill(client: &Client, count: u32) -> Result<()> {
         );
     }
     Ok(producer.flush().await?)
+}
+
+const fn after(order: &ConsumedRecord) -> StoredOffset {
+    StoredOffset {
+        next: order.offset + 1,
+        leader_epoch: Some(order.leader_epoch),
+    }
 }
 
 fn group(client: &Client) -> GroupConsumerBuilder {
@@ -57,7 +64,7 @@ async fn charge(member: &mut Consumer, database: &Database) -> Result<u64> {
     let order = timeout(TIMEOUT, member.recv()).await??;
     database
         .lock()
-        .insert((order.topic_id.to_string(), order.partition), order.offset + 1);
+        .insert((order.topic_id.to_string(), order.partition), after(&order));
     Ok(order.offset)
 }
 
@@ -77,7 +84,7 @@ async fn second_member_starts_behind_a_slow_batch_in_the_database() -> Result<()
     for order in &held {
         database
             .lock()
-            .insert((order.topic_id.to_string(), order.partition), order.offset + 1);
+            .insert((order.topic_id.to_string(), order.partition), after(order));
     }
     let producer = client.producer().build().await?;
     first.close(TIMEOUT).await?;

@@ -11,6 +11,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tidelog_client::Client;
 use tidelog_tests::cluster::Cluster;
 use tidelog_tests::program::examples;
+use tidelog_tests::steps::backup::{dir, run};
 use tidelog_tests::steps::transactions::{TIMEOUT, read};
 use tidelog_tests::wait;
 use tokio::process::{Child, Command};
@@ -63,9 +64,9 @@ impl Shop {
     }
 
     /// Publishes further orders, and returns while the services work on them.
-    async fn order(&mut self) -> Result<()> {
-        let [first, last] = [1, STEP].map(|more| (self.ordered + more).to_string());
-        self.ordered += STEP;
+    async fn order(&mut self, count: u32) -> Result<()> {
+        let [first, last] = [1, count].map(|more| (self.ordered + more).to_string());
+        self.ordered += count;
         ensure!(self.command(&["order", &first, &last])?.status().await?.success());
         Ok(())
     }
@@ -83,6 +84,21 @@ impl Shop {
             Ok(())
         })
         .await
+    }
+
+    /// Runs an instance until each order has a reservation, and returns those.
+    async fn reserve_all(&mut self) -> Result<Vec<(u32, String)>> {
+        self.start(1)?;
+        let database = self.cluster.folder().join("inventory.db");
+        wait::until("the reservations", TIMEOUT, async || {
+            let count = rows(&database, "reservations")?.len();
+            ensure!(count >= self.ordered as usize, "{count} of {}", self.ordered);
+            Ok(())
+        })
+        .await?;
+        self.members(1).await?;
+        self.stop(1).await?;
+        rows(&database, "reservations")
     }
 
     /// Returns the charges, the reservations and the invoices, each in the order of their making.
@@ -124,39 +140,39 @@ async fn each_order_takes_effect_once_and_in_order_for_its_customer() -> Result<
         instances: BTreeMap::new(),
         ordered: 0,
     };
-    shop.order().await?;
+    shop.order(STEP).await?;
     shop.start(1)?;
     shop.members(1).await?;
-    shop.order().await?;
+    shop.order(STEP).await?;
     (2..=5).try_for_each(|number| shop.start(number))?;
     shop.members(5).await?;
 
-    shop.order().await?;
+    shop.order(STEP).await?;
     shop.signal(1, Signal::KILL)?;
     shop.signal(2, Signal::KILL)?;
     shop.start(2)?;
     shop.members(4).await?;
-    shop.order().await?;
+    shop.order(STEP).await?;
     shop.signal(3, Signal::STOP)?;
     wait::until("the frozen member's removal", TIMEOUT, async || {
         ensure!(shop.client.admin().describe_group("billing").await?.members.len() == 3);
         Ok(())
     })
     .await?;
-    shop.order().await?;
+    shop.order(STEP).await?;
     shop.signal(3, Signal::CONT)?;
     shop.members(4).await?;
 
     for id in 1..=3 {
-        shop.order().await?;
+        shop.order(STEP).await?;
         shop.cluster.broker(id).stop().await?;
         shop.cluster.broker(id).start()?;
         shop.cluster.wait_ready(Duration::from_mins(1)).await?;
     }
-    shop.order().await?;
+    shop.order(STEP).await?;
     shop.stop(5).await?;
     shop.stop(4).await?;
-    shop.order().await?;
+    shop.order(STEP).await?;
     shop.stop(3).await?;
     shop.members(1).await?;
 
@@ -187,5 +203,46 @@ async fn each_order_takes_effect_once_and_in_order_for_its_customer() -> Result<
         );
     }
     assert!(read(&shop.client, "orders-dead").await?.is_empty());
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn inventory_takes_the_orders_that_reuse_offsets_after_a_restore() -> Result<()> {
+    // The log ends below the stored offsets, or has grown past them.
+    for new in [30, 300] {
+        let cluster = Cluster::start(1).await?;
+        let mut shop = Shop {
+            client: Client::builder(cluster.bootstrap()).connect().await?,
+            cluster,
+            instances: BTreeMap::new(),
+            ordered: 0,
+        };
+        shop.order(60).await?;
+        let backup = shop.cluster.folder().join("backup");
+        run(
+            &shop.cluster,
+            &format!("backup {} {}", dir(&shop.cluster, 1), backup.display()),
+        )?;
+        shop.order(120).await?;
+        shop.reserve_all().await?;
+
+        shop.cluster.kill_all()?;
+        let data = dir(&shop.cluster, 1);
+        std::fs::remove_dir_all(&data)?;
+        let copied = Command::new("cp")
+            .arg("-a")
+            .arg(backup.join("latest/."))
+            .arg(&data)
+            .status();
+        ensure!(copied.await?.success());
+        run(&shop.cluster, &format!("recover {data} --yes"))?;
+        shop.cluster.start_all()?;
+        shop.cluster.wait_ready(TIMEOUT).await?;
+        shop.client = Client::builder(shop.cluster.bootstrap()).connect().await?;
+        shop.order(new).await?;
+        let mut ids: Vec<_> = shop.reserve_all().await?.into_iter().map(|(id, _)| id).collect();
+        ids.sort_unstable();
+        assert!(ids.iter().copied().eq(1..=shop.ordered), "{ids:?}");
+    }
     Ok(())
 }

@@ -312,3 +312,52 @@ async fn output_that_its_topic_refuses_fails_only_its_input() -> Result<()> {
     assert_eq!(read(&client, "dead").await?, ["5000", "6000"]);
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn dead_letter_without_room_for_its_headers_keeps_its_content() -> Result<()> {
+    let (_cluster, client) = start(1, &["orders"]).await?;
+    let small = NewTopic::new("dead")
+        .partitions(1)
+        .config("max.message.bytes", "1024");
+    client.admin().create_topic(small).await?;
+    let noise: Vec<u8> = (0..900).map(|_| rand::random()).collect();
+    client
+        .producer()
+        .build()
+        .await?
+        .send(Record::to("orders").value(&noise))
+        .await?;
+    let runner = |group| client.group(group).topics(["orders"]).dead_letters("dead");
+    let mut dead = client
+        .consumer()
+        .topic("dead", OffsetAt::Earliest)
+        .build()
+        .await?;
+    let mut letters = Vec::new();
+    let mut next = async || letters.push(tokio::time::timeout(TIMEOUT, dead.recv()).await);
+    runner("plain").run(next(), async |_: Json<u32>| Ok(())).await?;
+    let bill = async |_: Json<u32>| Ok(None::<Record>);
+    runner("exact").run_transactional("exact-1", next(), bill).await?;
+    for letter in letters {
+        assert_eq!(letter??.value.as_deref(), Some(noise.as_slice()));
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn runner_is_not_ready_while_its_topic_is_missing() -> Result<()> {
+    let (_cluster, client) = start(1, &[]).await?;
+    let runner = client.group("payment").topics(["odrers"]).runner();
+    let (monitor, mut result) = (runner.monitor(), None);
+    let stop = async {
+        let names_it = || monitor.ready().is_err_and(|why| why.message.contains("odrers"));
+        until(&monitor, |_| names_it()).await;
+        let was_named = names_it();
+        let created = client.admin().create_topic(NewTopic::new("odrers")).await;
+        until(&monitor, |_| monitor.ready().is_ok()).await;
+        result = Some((was_named, created.is_ok(), monitor.ready()));
+    };
+    runner.run(stop, async |_: Delivery| Ok(())).await?;
+    assert_eq!(result, Some((true, true, Ok(()))));
+    Ok(())
+}

@@ -20,7 +20,7 @@ use super::membership::{Directive, Membership, Reconciler, Session};
 use super::options::{FetchOptions, OffsetReset, StartAt, fetch_setters};
 use super::shared::Shared;
 use super::slots::CommitMetadata;
-use super::store::{Assignment, Store};
+use super::store::{Assignment, Store, StoredOffset};
 use super::{Consumer, Member, added};
 use crate::client::Client;
 use crate::error::{Error, ErrorKind, Result};
@@ -152,8 +152,8 @@ impl GroupConsumerBuilder {
     /// that partition waits. Marked records are still committed, so that the group's lag is right.
     ///
     /// ```no_run
-    /// # use tidelog_client::consumer::Assignment;
-    /// # async fn next_offset(_: &Assignment) -> std::io::Result<Option<u64>> { Ok(None) }
+    /// # use tidelog_client::consumer::{Assignment, StoredOffset};
+    /// # async fn next_offset(_: &Assignment) -> std::io::Result<Option<StoredOffset>> { Ok(None) }
     /// # fn example(client: tidelog_client::Client) {
     /// let group = client.group("ledger").topics(["orders"]);
     /// let group = group.offsets_from(async move |at: Assignment| Ok(next_offset(&at).await?));
@@ -163,12 +163,11 @@ impl GroupConsumerBuilder {
     pub fn offsets_from<F, R>(mut self, next_offset: F) -> Self
     where
         F: FnOnce(Assignment) -> R + Clone + Send + 'static,
-        R: Future<Output = Result<Option<u64>, Failure>> + Send + 'static,
+        R: Future<Output = Result<Option<StoredOffset>, Failure>> + Send + 'static,
     {
         self.store = Some(Store::new(next_offset));
-        // The store would take the records below an offset beyond the end for finished ones.
-        self.fetch.on_trimmed = Some(self.fetch.on_trimmed());
-        self.fetch.auto_offset_reset = OffsetReset::None;
+        // The store's guard passes the records that it has finished.
+        self.fetch.auto_offset_reset = OffsetReset::Earliest;
         self.auto_commit.get_or_insert(Duration::from_secs(1));
         self
     }

@@ -129,6 +129,12 @@ impl Feed {
                 failed
                     .map(ToString::to_string)
                     .or_else(|| slots.store_failure.clone())
+                    .or_else(|| {
+                        let topic = slots.unknown_topic.as_ref()?;
+                        Some(format!(
+                            "topic {topic} does not exist; create it, or correct its name"
+                        ))
+                    })
             })
         };
         ended.or_else(lease).or_else(partition).map_or(Ok(()), |message| {

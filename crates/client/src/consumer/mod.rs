@@ -68,7 +68,7 @@ pub use offset::OffsetAndMetadata;
 pub use options::{OffsetReset, StartAt};
 pub use tidelog_record::{HeaderIter, HeaderView, Headers};
 
-pub use store::Assignment;
+pub use store::{Assignment, StoredOffset};
 pub use stream::RecordStream;
 
 pub(crate) use feed::{Feed, Status};

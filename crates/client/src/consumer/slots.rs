@@ -13,6 +13,7 @@ use super::Ends;
 use super::options::{FetchOptions, StartAt};
 use super::slot::{Lookup, ReadState, Slot, Start};
 use crate::error::{Error, Result};
+use crate::offsets::OffsetAt;
 use crate::record::ConsumedRecord;
 use crate::wire::session::AssignedPartition;
 use tidelog_member::covers::Inputs;
@@ -98,6 +99,8 @@ pub(super) struct Slots {
     pub(super) metadata: CommitMetadata,
     /// The last failure of the application's lookup of start offsets.
     pub(super) store_failure: Option<String>,
+    /// A subscribed topic that does not exist.
+    pub(super) unknown_topic: Option<String>,
     /// The number of times that a partition began to leave, was removed or was rewound.
     pub(super) departures: u64,
 }
@@ -123,6 +126,7 @@ impl Slots {
             inputs: Inputs::default(),
             metadata: CommitMetadata::Empty,
             store_failure: None,
+            unknown_topic: None,
             departures: 0,
         }
     }
@@ -155,16 +159,20 @@ impl Slots {
     }
 
     /// Begins to read a partition at the application's own offset, and has that committed.
-    pub(super) fn begin_stored(&mut self, id: SlotId, from: StartAt) {
+    pub(super) fn begin_stored(&mut self, id: SlotId, stored: Option<(u64, Option<LeaderEpoch>)>) {
         if self
             .by_id
             .get(&id)
             .is_some_and(|slot| slot.read_state == ReadState::Arriving)
         {
+            let from = stored.map_or(StartAt::At(OffsetAt::Earliest), |(next, _)| next.into());
             self.begin(id, Some(from));
-            self.with(id, |slot| match from {
-                StartAt::Offset(_) => slot.marks.require_start_commit(),
-                StartAt::At(_) => slot.must_commit_start = true,
+            self.with(id, |slot| match stored {
+                Some((_, epoch)) => {
+                    slot.fetched_in = epoch;
+                    slot.marks.require_start_commit();
+                }
+                None => slot.must_commit_start = true,
             });
         }
     }

@@ -7,16 +7,14 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt as _, StreamExt as _};
-use tidelog_types::{TopicId, TopicName};
+use tidelog_types::{LeaderEpoch, TopicId, TopicName};
 
 use super::committer::Committer;
-use super::options::StartAt;
 use super::shared::Shared;
 use super::slot::ReadState;
 use super::slots::{FROM_STORE, SlotId};
 use crate::backoff;
 use crate::failure::Failure;
-use crate::offsets::OffsetAt;
 use crate::wire::session::AssignedPartition;
 
 /// Maximum number of lookups at once, for each assignment.
@@ -41,7 +39,18 @@ pub struct Assignment {
     pub epoch: u32,
 }
 
-type Lookup = dyn Fn(Assignment) -> BoxFuture<'static, Result<Option<u64>, Failure>> + Send + Sync;
+/// The place at which the application's database goes on in a partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct StoredOffset {
+    /// The offset of the last finished record, plus one.
+    pub next: u64,
+    /// That record's `leader_epoch`. After a restore or an unclean election, it shows where the
+    /// log's records differ from those that were finished, and the member starts there. `None`
+    /// leaves that unchecked.
+    pub leader_epoch: Option<u32>,
+}
+
+type Lookup = dyn Fn(Assignment) -> BoxFuture<'static, Result<Option<StoredOffset>, Failure>> + Send + Sync;
 
 /// The application's function that returns a partition's next offset.
 #[derive(Clone)]
@@ -51,7 +60,7 @@ impl Store {
     pub(super) fn new<F, R>(look_up: F) -> Self
     where
         F: FnOnce(Assignment) -> R + Clone + Send + 'static,
-        R: Future<Output = Result<Option<u64>, Failure>> + Send + 'static,
+        R: Future<Output = Result<Option<StoredOffset>, Failure>> + Send + 'static,
     {
         let look_up = parking_lot::Mutex::new(look_up);
         Self(Arc::new(move |at| {
@@ -82,8 +91,11 @@ impl Store {
             while let Some((id, read, result)) = results.next().await {
                 match result {
                     Ok(next) => {
+                        let stored = next.map(|at| (at.next, at.leader_epoch.map(LeaderEpoch)));
                         let reset = resets.iter().find(|one| one.partition == read.partition);
-                        if let Some(reset) = reset.filter(|reset| reset.offset != next.unwrap_or_default()) {
+                        if let Some(reset) =
+                            reset.filter(|reset| reset.offset != next.map_or(0, |at| at.next))
+                        {
                             tracing::warn!(
                                 "group {} ignores its offset {} in {}, because `offsets_from` decides where it \
                                  starts; to replay or skip records, change the offset in your database",
@@ -92,8 +104,7 @@ impl Store {
                                 read.partition
                             );
                         }
-                        let from = next.map_or(StartAt::At(OffsetAt::Earliest), StartAt::Offset);
-                        shared.change(|slots| slots.begin_stored(id, from));
+                        shared.change(|slots| slots.begin_stored(id, stored));
                         shared.started.notify_one();
                     }
                     Err(failure) => {
@@ -123,7 +134,7 @@ impl Store {
         &self,
         read: &AssignedPartition,
         epoch: u32,
-    ) -> impl Future<Output = Result<Option<u64>, Failure>> + use<> {
+    ) -> impl Future<Output = Result<Option<StoredOffset>, Failure>> + use<> {
         let looking = (self.0)(Assignment {
             topic: read.partition.topic.clone(),
             topic_id: read.topic_id,

@@ -1,10 +1,12 @@
 //! A group's dead letters. Their headers are those of a queue's, without the mark for a redrive.
 
+use tidelog_record::Compression;
 use tidelog_types::{ErrorCode, MESSAGE_ID_HEADER};
 
+use super::call::place;
 use crate::admin_types::NewTopic;
 use crate::client::Client;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::record::{ConsumedRecord, Record};
 
 /// A copy must neither wait, expire nor count as a duplicate by these headers of its original.
@@ -29,6 +31,10 @@ pub(super) async fn prepare(client: &Client, topic: &str) -> Result<()> {
         Err(error) if error.code() == Some(ErrorCode::TopicAlreadyExists) => Ok(()),
         found => found.map_err(|error| error.context("cannot use the dead-letter topic")),
     }
+}
+
+pub(super) fn failed(record: &ConsumedRecord, error: &Error) -> String {
+    format!("the dead letter of {} was not stored: {error}", place(record))
 }
 
 /// Returns the copy of a record that has failed `attempts` times in a group.
@@ -61,3 +67,10 @@ pub(super) fn copy(
         copy.header(format!("{PREFIX}{name}"), value)
     })
 }
+
+/// The compression of dead letters. A record may have fitted into its own topic only with that.
+pub(super) const COMPRESSION: Compression = if cfg!(feature = "zstd") {
+    Compression::Zstd
+} else {
+    Compression::None
+};

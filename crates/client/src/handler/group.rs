@@ -109,6 +109,7 @@ async fn join(
     }
     let Some(id) = &policy.transactional_id else {
         let producer = client.producer().max_request_size(dead_letters::MAX_BYTES);
+        let producer = producer.compression(dead_letters::COMPRESSION);
         let producer = OptionFuture::from(policy.dead_letters.as_ref().map(|_| producer.build()));
         let producer = producer.await.transpose()?;
         group.auto_commit.get_or_insert(COMMIT_INTERVAL);

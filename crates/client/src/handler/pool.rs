@@ -79,6 +79,10 @@ pub(super) struct History {
     pub(super) dead_after: Option<u32>,
     /// True if the cluster has refused its outputs, for the reason in `failure`.
     pub(super) is_refused: bool,
+    /// True if its dead letter has no room for further headers.
+    pub(super) is_bare: bool,
+    /// The reason why its dead letter is not stored yet.
+    pub(super) letter_failure: Option<Error>,
 }
 
 impl Entry {
@@ -119,8 +123,9 @@ pub(super) struct State {
     pub(super) error: Option<Error>,
     /// The start of the first transaction since the last commit, and the latest one's failure.
     pub(super) committing: Option<(Duration, Option<Error>)>,
-    /// The records whose outputs the cluster has refused, each with the reason.
-    refused: BTreeMap<(TopicIdPartition, Offset), String>,
+    /// The records whose outputs the cluster has refused, each with the reason, and with true if
+    /// that output was its dead letter.
+    refused: BTreeMap<(TopicIdPartition, Offset), (String, bool)>,
     departures: u64,
     taken_bytes: usize,
     idle_workers: usize,
@@ -263,10 +268,11 @@ impl Pool {
         state.taken_bytes += bytes;
         let entry = Entry {
             record: Arc::new(record),
-            history: state.refused.get(&(id, offset)).map(|reason| {
+            history: state.refused.get(&(id, offset)).map(|(reason, is_bare)| {
                 Box::new(History {
                     failure: Some(reason.clone()),
                     is_refused: true,
+                    is_bare: *is_bare,
                     ..History::default()
                 })
             }),
@@ -443,12 +449,12 @@ impl Pool {
     }
 
     /// Makes a record fail permanently when it comes again.
-    pub(super) fn refuse(&self, record: &ConsumedRecord, reason: String) {
+    pub(super) fn refuse(&self, record: &ConsumedRecord, reason: String, is_bare: bool) {
         let refused = &mut self.state.lock().refused;
         if refused.len() >= MAX_REFUSED {
             refused.pop_first();
         }
-        refused.insert((partition_of(record), Offset(record.offset)), reason);
+        refused.insert((partition_of(record), Offset(record.offset)), (reason, is_bare));
     }
 
     /// Lets no further record start. The first error is the runner's result.

@@ -29,7 +29,8 @@ const MAX_BYTES: usize = 2 * 1024 * 1024;
 /// An input of a transaction. Its ticket keeps the partition from moving.
 struct Input {
     record: Arc<ConsumedRecord>,
-    is_dead: bool,
+    /// The reason for its dead letter, if it has one, with true if that has no headers of its own.
+    dead: Option<(String, bool)>,
     _hold: Ticket,
 }
 
@@ -71,15 +72,21 @@ pub(super) async fn commit_results(pool: &Pool, mut producer: TransactionalProdu
             // The partition's next owner has these records.
             _ if is_last && error.code() == Some(ErrorCode::FencedMemberEpoch) => Ok(()),
             _ if is_last => Err(error),
-            [input] if is_about_output(&error) && input.is_dead => {
-                Err(error.context(format!("the dead letter of {}", place(&input.record))))
-            }
             [input] if is_about_output(&error) => {
-                pool.refuse(
-                    &input.record,
-                    format!("the cluster has refused its output: {error}"),
-                );
                 pool.state.lock().committing = None;
+                match input.dead.clone() {
+                    None => pool.refuse(
+                        &input.record,
+                        format!("the cluster has refused its output: {error}"),
+                        false,
+                    ),
+                    Some((reason, false)) => pool.refuse(&input.record, reason, true),
+                    Some((_, true)) => {
+                        return pool.stop(Some(
+                            error.context(format!("the dead letter of {}", place(&input.record))),
+                        ));
+                    }
+                }
                 Ok(())
             }
             [_, _, ..] if is_about_output(&error) => {
@@ -114,7 +121,10 @@ async fn commit(
         transaction.covers(&entry.record);
         inputs.push(Input {
             record: entry.record,
-            is_dead: history.dead_after.is_some(),
+            dead: history
+                .dead_after
+                .and(history.failure)
+                .map(|reason| (reason, history.is_bare)),
             _hold: hold,
         });
         for output in history.outputs {

@@ -7,6 +7,7 @@ use tidelog_types::plural;
 use tokio::time::Instant;
 
 use super::call::{STUCK_AFTER, place};
+use super::dead_letters;
 use super::monitor::{Monitor, STALE_AFTER, Stats, UnfinishedRecord, not_running};
 use super::pool::{Pool, State};
 use super::worker::BLOCKED;
@@ -94,6 +95,13 @@ fn stuck(state: &State, time: Duration) -> Option<String> {
         let (seconds, why) = (time.saturating_sub(*since).as_secs(), failure.as_ref());
         let why = why.map_or_else(|| "check the cluster's health".to_owned(), ToString::to_string);
         return Some(format!("no transaction has committed for {seconds} s: {why}"));
+    }
+    let letter = state.scheduler.failed().find_map(|(job, _)| {
+        let error = job.value.history.as_ref()?.letter_failure.as_ref()?;
+        Some(dead_letters::failed(&job.value.record, error))
+    });
+    if letter.is_some() {
+        return letter;
     }
     let failing = || (state.scheduler.failed()).filter(|(job, is_retried)| !is_retried || is_old(job.since));
     let hanging = || state.scheduler.turns().filter(|(.., started)| is_old(*started));

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidelog_member::scheduler::{Job, Outcome, Turn};
+use tidelog_types::ErrorCode;
 use tokio::time::Instant;
 
 use super::call::{self, place};
@@ -69,12 +70,11 @@ impl Worker {
     {
         let history = &mut turn.first.value.history;
         let last = history.take_if(|history| history.dead_after.is_none());
-        if let Some(reason) = last.filter(|last| last.is_refused).and_then(|last| last.failure) {
+        if let Some(mut last) = last.filter(|last| last.is_refused) {
             self.pool.spread(&mut self.pool.state.lock());
-            return (
-                Box::pin(self.failed(&mut turn.first, true, Failure::permanent(reason))).await,
-                true,
-            );
+            let failure = Failure::permanent(last.failure.take().unwrap_or_default());
+            *history = Some(last);
+            return (Box::pin(self.failed(&mut turn.first, true, failure)).await, true);
         }
         if history.is_some() {
             self.pool.spread(&mut self.pool.state.lock());
@@ -164,14 +164,20 @@ impl Worker {
     /// Finishes a record by its dead letter.
     async fn bury(&self, job: &mut Job<Entry>) -> Outcome {
         let topic = self.pool.policy.dead_letters.as_deref().unwrap_or_default();
-        let attempts = job.value.history.as_ref().and_then(|history| history.dead_after);
-        let reason = job.value.failure().unwrap_or_default();
-        let copy = dead_letters::copy(
-            &job.value.record,
-            (topic, &self.group),
-            attempts.unwrap_or_default(),
-            reason,
-        );
+        let Entry { record, history, .. } = &mut job.value;
+        let history = history.get_or_insert_default();
+        let (attempts, reason) = (history.dead_after.unwrap_or_default(), history.failure.as_deref());
+        let copy = if history.is_bare {
+            tracing::warn!(
+                group = &*self.group,
+                "the dead letter of {} gets no headers of its own, because it would be too large for topic \
+                 {topic}; raise that topic's max.message.bytes",
+                place(record)
+            );
+            record.to_record(topic)
+        } else {
+            dead_letters::copy(record, (topic, &self.group), attempts, reason.unwrap_or_default())
+        };
         let outcome = match &self.producer {
             None => self.finished(&mut job.value, vec![copy]),
             Some(producer) => match producer.send(copy).await {
@@ -181,10 +187,12 @@ impl Worker {
                         // The retry reports a topic that is still missing.
                         let _ = dead_letters::prepare(&self.client, topic).await;
                     }
-                    let record = place(&job.value.record);
+                    history.is_bare |= error.code() == Some(ErrorCode::MessageTooLarge);
                     self.warn(&format!(
-                        "the dead letter of {record} was not stored: {error}; it will be retried"
+                        "{}; it will be retried",
+                        dead_letters::failed(record, &error)
                     ));
+                    history.letter_failure = Some(error);
                     return Outcome::Failed;
                 }
             },

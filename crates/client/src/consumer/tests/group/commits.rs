@@ -211,7 +211,10 @@ async fn failed_lookup_of_a_stored_offset_is_retried_and_its_start_is_committed(
         match calls.fetch_add(1, std::sync::atomic::Ordering::Relaxed) {
             0 => Err("the database is down".into()),
             1 => panic!("as the test requires"),
-            _ => Ok(Some(7)),
+            _ => Ok(Some(StoredOffset {
+                next: 7,
+                leader_epoch: None,
+            })),
         }
     };
     let mut cluster = cluster(1).await;
