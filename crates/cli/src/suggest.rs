@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use tidelog_client::{Admin, Error, ErrorCode};
+use tidelog_toolkit::admin::AdminExt as _;
 pub(crate) use tidelog_toolkit::suggest::near;
 use tidelog_types::advice::without_advice;
 
@@ -60,9 +61,9 @@ pub(crate) async fn no_topic(admin: &Admin, name: &str) -> Failure {
 pub(crate) async fn queue_for_topic(admin: &Admin, name: &str) -> Option<Failure> {
     let admin = admin.clone().timeout(LOOKUP_TIMEOUT);
     // The list comes first, because brokers would note a refused description as a missing right.
-    let queues = admin.list_queue_names(None).await.ok()?;
+    let queues = admin.tools().list_queue_names(None).await.ok()?;
     let queue = queues.iter().find(|queue| *queue == name)?;
-    let topics = admin.describe_queue(queue).await.ok()?.summary.topics;
+    let topics = admin.tools().queue_summary(queue).await.ok()?.topics;
     let advice = match topics.as_slice() {
         [] => return None,
         all if all.contains(queue) => return None,
@@ -132,6 +133,7 @@ pub(crate) async fn for_queue<T>(admin: &Admin, name: &str, result: Result<T, Er
     let queues = admin
         .clone()
         .timeout(LOOKUP_TIMEOUT)
+        .tools()
         .list_queue_names(None)
         .await
         .unwrap_or_default();

@@ -3,7 +3,6 @@
 use tidelog_record::SchemaFrame;
 use tidelog_types::{RecordPart, TopicName};
 
-use crate::admin_types::queues::RecordStatus;
 use crate::queue::Message;
 use crate::queue_types::{QueueMessage, QueueRecord};
 use crate::record::ConsumedRecord;
@@ -88,20 +87,5 @@ impl EncodedRecord for QueueMessage {
 
     fn frame(&self, part: RecordPart) -> Option<SchemaFrame<'_>> {
         self.record.frame(part)
-    }
-}
-
-/// A value that was cut counts as absent. In Protobuf, its beginning could pass for a whole one.
-impl EncodedRecord for RecordStatus {
-    fn topic(&self) -> Option<&TopicName> {
-        self.record.as_ref()?.topic()
-    }
-
-    fn part(&self, part: RecordPart) -> Option<&[u8]> {
-        self.record.as_ref().filter(|_| !self.is_value_cut)?.part(part)
-    }
-
-    fn frame(&self, part: RecordPart) -> Option<SchemaFrame<'_>> {
-        self.record.as_ref().filter(|_| !self.is_value_cut)?.frame(part)
     }
 }

@@ -4,6 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use bytes::Bytes;
+use tidelog_api::v1;
 use tidelog_record::Headers;
 use tidelog_types::TopicName;
 
@@ -146,7 +147,7 @@ pub struct ReceivedMessages {
     /// The messages, each locked for the caller.
     pub messages: Vec<QueueMessage>,
     /// Set if there are no messages although the queue may have some.
-    pub hindrance: Option<Hindrance>,
+    pub hindrance: Option<v1::Hindrance>,
 }
 
 /// A worker's report on one delivery. Reasons are cut to 256 bytes.

@@ -11,8 +11,8 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use futures::future::{BoxFuture, Shared};
 use parking_lot::Mutex;
-use tidelog_client::admin::v1::Mirror;
-use tidelog_client::admin::{ExchangeDescription, PartitionTiers, Policy, QueueOverview, TopicDescription};
+use tidelog_client::admin::v1::{Mirror, QueueSummary};
+use tidelog_client::admin::{ExchangeDescription, PartitionTiers, Policy, TopicDescription};
 use tidelog_client::client::ClientBuilder;
 use tidelog_client::{Admin, Client, ErrorCode};
 use tidelog_fair::Party;
@@ -68,7 +68,7 @@ pub(crate) struct Session {
     pub(crate) client: Client,
     pub(crate) decoder: Decoder,
     pub(crate) snapshots: Arc<Cache<Snapshot>>,
-    queues: Arc<Cache<Vec<QueueOverview>>>,
+    queues: Arc<Cache<Vec<QueueSummary>>>,
     exchanges: Arc<Cache<Vec<ExchangeDescription>>>,
     policies: Arc<Cache<Vec<Policy>>>,
     hanging: Arc<Cache<Vec<HealthFinding>>>,
@@ -217,9 +217,9 @@ impl Session {
 
     /// Lists the queues by name. They are apart from the snapshot, so that a slow coordinator does
     /// not delay the lists of topics and groups.
-    pub(crate) async fn queues(&self) -> tidelog_client::Result<Arc<Vec<QueueOverview>>> {
+    pub(crate) async fn queues(&self) -> tidelog_client::Result<Arc<Vec<QueueSummary>>> {
         let admin = self.admin();
-        self.queues.get(|_| admin.list_queue_overviews(None)).await
+        self.queues.get(|_| admin.tools().list_queues(None)).await
     }
 
     pub(crate) async fn exchanges(&self) -> tidelog_client::Result<Arc<Vec<ExchangeDescription>>> {

@@ -44,7 +44,12 @@ pub(crate) async fn settle(shared: &Shared) -> Result<()> {
     for (id, gaps) in topics {
         let topic = &gaps[0].0.topic;
         let is_refused = read.contains(topic)
-            || !(shared.accepts_gaps || admin.list_queue_names(Some(topic.as_str())).await?.is_empty());
+            || !(shared.accepts_gaps
+                || admin
+                    .tools()
+                    .list_queue_names(Some(topic.as_str()))
+                    .await?
+                    .is_empty());
         let count = gaps.iter().map(|(.., lost)| lost).sum();
         if count > 0 && !is_refused {
             admin

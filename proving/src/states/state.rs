@@ -6,8 +6,9 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
-use tidelog_client::admin::{Argument, ConfigChange, Policy, QueueChange};
+use tidelog_client::admin::{Argument, ConfigChange, Policy, v1};
 use tidelog_client::{NewQueue, NewTopic, OffsetAt, Record};
+use tidelog_toolkit::admin::AdminExt as _;
 
 use super::declared;
 use super::row::{End, Row, Shape, pairs};
@@ -190,10 +191,13 @@ impl State {
             let policy = Policy::new(&self.prefix, format!("^{}q", self.prefix), definition);
             admin.exchanges("/").set_policy(&policy).await?;
         } else if self.row.due_configs.starts_with("share.") {
-            let change = pairs(self.row.due_configs)
-                .fold(QueueChange::default(), |all, (key, value)| all.set(key, value));
+            let change = pairs(self.row.due_configs).map(|(key, value)| (key.to_owned(), value.to_owned()));
+            let change = v1::AlterQueueRequest {
+                set: change.collect(),
+                ..Default::default()
+            };
             each(&self.queues, async |queue| {
-                admin.alter_queue(queue, change.clone()).await
+                admin.tools().alter_queue(queue, change.clone()).await
             })
             .await?;
         } else if !self.row.due_configs.is_empty() {
@@ -219,9 +223,9 @@ impl State {
             End::Arrivals => {
                 let counts = async |name: &str| {
                     admin
-                        .describe_queue(name)
+                        .tools()
+                        .queue_summary(name)
                         .await?
-                        .summary
                         .counts
                         .context("a coordinator is loading")
                 };
@@ -255,7 +259,7 @@ impl State {
                 ensure!(evicted == self.row.partitions, "{topic} is still on the disk");
             }
             End::Nothing => {
-                let mut names = admin.list_queue_names(None).await?;
+                let mut names = admin.tools().list_queue_names(None).await?;
                 names.extend(admin.list_deleted_topics().await?.into_iter().map(|one| one.name));
                 names.extend(
                     admin
@@ -285,7 +289,7 @@ impl State {
     }
 
     async fn check_counts(&self, site: &Site, waiting: u64, dead: u64) -> Result<()> {
-        let mut all = site.client.admin().list_queues(None).await?;
+        let mut all = site.client.admin().tools().list_queues(None).await?;
         all.retain(|queue| queue.name.starts_with(&self.prefix));
         ensure!(all.len() == self.queues.len(), "queues are missing");
         for queue in all {

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context, Error, Result, anyhow, ensure};
-use tidelog_client::admin::{
-    Compatibility, NewSchema, SchemaFormat, SchemaFrame, SchemaId, SchemaKey, SchemaName, SchemaSettings,
-};
+use tidelog_client::admin::v1::NewSchema;
+use tidelog_client::admin::{Compatibility, Route, SchemaFormat, SchemaFrame, SchemaId, SchemaSettings, v1};
 use tidelog_client::{Client, ErrorCode, NewTopic, OffsetAt, Record};
+use tidelog_toolkit::admin::AdminExt as _;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
@@ -35,6 +35,7 @@ impl Registrar {
         };
         client
             .admin()
+            .tools()
             .set_schema_settings(Some(SUBJECT), settings, false)
             .await?;
         let mut task = JoinSet::new();
@@ -59,7 +60,7 @@ impl Registrar {
 async fn run(client: Client, stop: CancellationToken) -> Result<usize> {
     let (admin, producer) = (client.admin(), client.producer().build().await?);
     let mut known = BTreeMap::new();
-    let by_id = |id| SchemaName::Key(SchemaKey::Id(id));
+    let by_id = |id: SchemaId| admin.call(Route::Any, v1::GetSchemaRequest::from(id));
     while stop.run_until_cancelled(tokio::time::sleep(PACE)).await.is_some() {
         if known.len() == MAX_SCHEMAS {
             continue;
@@ -70,22 +71,19 @@ async fn run(client: Client, stop: CancellationToken) -> Result<usize> {
             known.len(),
             GOOD.len()
         );
-        let Ok(registered) = admin
+        let Ok((registered, _)) = admin
+            .tools()
             .register_schema(&NewSchema::new(SUBJECT, SchemaFormat::Avro, &text))
             .await
         else {
             continue;
         };
-        let id: SchemaId = registered.version.schema.id;
+        let id = SchemaId(registered.schema().id);
         ensure!(
             known.insert(id, text).is_none(),
             "S1: the id {id} was handed out twice"
         );
-        let code = admin
-            .schema(&by_id(id))
-            .await
-            .err()
-            .and_then(|error| error.code());
+        let code = by_id(id).await.err().and_then(|error| error.code());
         ensure!(
             code != Some(ErrorCode::UnknownSchema),
             "S3: a broker denies the schema {id}"
@@ -106,7 +104,7 @@ async fn run(client: Client, stop: CancellationToken) -> Result<usize> {
     }
     for (id, text) in &known {
         ensure!(
-            admin.schema(&by_id(*id)).await?.schema.text == *text,
+            by_id(*id).await?.schema().text == *text,
             "S2: the schema {id} has changed"
         );
     }

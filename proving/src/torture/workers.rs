@@ -14,6 +14,7 @@ use tidelog_client::{Admin, Client, NewQueue, OffsetAt};
 use tidelog_history::EventKind;
 use tidelog_history::event::{self, CommitResult, Outcome, Place, QueueEvent, QueueRules, Request, Session};
 use tidelog_tests::wait;
+use tidelog_toolkit::admin::AdminExt as _;
 use tidelog_types::Offset;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -68,7 +69,7 @@ pub(super) async fn wait_worked_off(admin: Admin, name: &str) -> Result<()> {
     wait::until("the queue to be worked off", TIMEOUT, move || {
         let (admin, name) = (admin.clone(), name.clone());
         async move {
-            let queue = admin.describe_queue(&name).await?.summary;
+            let queue = admin.tools().queue_summary(&name).await?;
             let counts = queue.counts.context("the coordinator did not answer")?;
             let open = counts.available + counts.acquired + counts.delayed + counts.dead;
             ensure!(
@@ -211,12 +212,12 @@ impl Shared {
     async fn peek_and_free(&self, receipt: Request, worker: &str, held: &[QueueMessage]) {
         let (admin, release) = (self.client.admin(), Outcome::Release(Duration::ZERO));
         // Both calls may fail during a fault. The locks then end in time.
-        let _ = admin.peek(QUEUE, &[], None).await;
+        let _ = admin.tools().peek(QUEUE, &[], None).await;
         let requests: Vec<_> = held
             .iter()
             .map(|message| self.note_began(receipt, message, release))
             .collect();
-        let _ = admin.free_locks(QUEUE, worker).await;
+        let _ = admin.tools().free_locks(QUEUE, worker).await;
         for request in requests {
             let result = CommitResult::Unknown;
             self.note(QueueEvent::AcknowledgeEnded { request, result });

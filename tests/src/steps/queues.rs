@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use futures::future::{LocalBoxFuture, join_all};
-use tidelog_client::admin::RecordStatus;
-use tidelog_client::queue::{Acknowledgement, Outcome, QueueMessage, ReceiveOptions, RecordPosition};
+use tidelog_client::admin::v1;
+use tidelog_client::queue::{Acknowledgement, Outcome, QueueMessage, ReceiveOptions};
 use tidelog_client::{Admin, Client, NewQueue, NewTopic, Producer, Record};
+use tidelog_toolkit::admin::{AdminExt as _, QueueEntry};
 
 use crate::cluster::Cluster;
 use crate::wait;
@@ -97,19 +98,19 @@ impl Queue {
         self.admin.acknowledge(Some(self.name), &all).await?.remove(0)
     }
 
-    pub async fn inspect(&self, offset: u64) -> Result<RecordStatus> {
-        let position = RecordPosition {
-            topic: None,
+    pub async fn inspect(&self, offset: u64) -> Result<QueueEntry> {
+        let position = v1::RecordPosition {
+            topic: String::new(),
             partition: 0,
             offset,
         };
-        Ok(self.admin.inspect_record(self.name, &position).await?)
+        Ok(self.admin.tools().inspect_record(self.name, &position).await?)
     }
 
     /// Waits for these numbers of available, acquired, delayed and dead records.
     pub async fn until_counts(&self, expected: [u64; 4]) -> Result<()> {
         wait::until(&format!("{expected:?} in {}", self.name), TIMEOUT, async || {
-            let summary = self.admin.describe_queue(self.name).await?.summary;
+            let summary = self.admin.tools().queue_summary(self.name).await?;
             let counts = summary
                 .counts
                 .map(|it| [it.available, it.acquired, it.delayed, it.dead]);

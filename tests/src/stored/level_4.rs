@@ -5,11 +5,12 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use tidelog_client::admin::{NewSchema, Redrive, SchemaFilter, SchemaFormat};
-use tidelog_client::queue::{Acknowledgement, Outcome, ReceiveOptions, RecordPosition};
+use tidelog_client::admin::v1::NewSchema;
+use tidelog_client::admin::{SchemaFormat, v1};
+use tidelog_client::queue::{Acknowledgement, Outcome, ReceiveOptions};
 use tidelog_client::transaction::TransactionalProducer;
 use tidelog_client::{Admin, Client, NewQueue, NewTopic, Record};
-use tidelog_toolkit::admin::AdminExt as _;
+use tidelog_toolkit::admin::{AdminExt as _, non_empty};
 
 use crate::cluster::{Cluster, READY};
 use crate::secure::ADMIN;
@@ -86,7 +87,7 @@ async fn write_queues(client: &Client) -> Result<String> {
             .send(record.header("tidelog.subject", format!("job.{job}")))
             .await?;
     }
-    admin.purge_queue("purged").await?;
+    admin.tools().purge_queue("purged").await?;
     let reason = || "no funds".to_owned();
     let release = |delay| Outcome::Release {
         delay,
@@ -103,18 +104,26 @@ async fn write_queues(client: &Client) -> Result<String> {
     ] {
         work(&admin, "work", outcome).await?;
     }
-    let discard = Redrive {
+    let discard = v1::RedriveRequest {
         only: vec![position(3)],
         discard: true,
-        ..Redrive::default()
+        ..v1::RedriveRequest::default()
     };
-    ensure!(admin.redrive("work", &discard, drop).await?.changed == 1);
+    ensure!(
+        admin
+            .tools()
+            .dead_letters("work")
+            .redrive(&discard, |_| ())
+            .await?
+            .changed
+            == 1
+    );
     for _ in JOBS {
         work(&admin, "failing", reject()).await?;
     }
     wait::until("all deaths and copies", READY, async || {
         for (queue, dead) in [("failing", 0), ("expired", JOBS.len() as u64)] {
-            let counts = admin.describe_queue(queue).await?.summary.counts;
+            let counts = admin.tools().queue_summary(queue).await?.counts;
             ensure!(
                 counts.is_some_and(|counts| counts.dead == dead),
                 "{queue}: {counts:?}"
@@ -142,9 +151,9 @@ async fn work(admin: &Admin, queue: &str, outcome: Outcome) -> Result<String> {
     Ok(receipt)
 }
 
-const fn position(offset: u64) -> RecordPosition {
-    RecordPosition {
-        topic: None,
+const fn position(offset: u64) -> v1::RecordPosition {
+    v1::RecordPosition {
+        topic: String::new(),
         partition: 0,
         offset,
     }
@@ -177,6 +186,7 @@ async fn write_schemas(admin: &Admin) -> Result<()> {
         ("retired-value", SchemaFormat::Avro, "\"string\""),
     ] {
         admin
+            .tools()
             .register_schema(&NewSchema::new(subject, format, text))
             .await?;
     }
@@ -208,19 +218,22 @@ async fn write_transactions(client: &Client) -> Result<TransactionalProducer> {
 /// Returns one line for each queue, state of a record, dead letter, schema, key and transaction.
 pub(super) async fn facts(admin: &Admin) -> Result<Vec<String>> {
     let mut facts = Vec::new();
-    for queue in admin.list_queues(None).await? {
+    for queue in admin.tools().list_queues(None).await? {
         facts.extend(queue_facts(admin, &queue.name).await?);
     }
-    let all = SchemaFilter {
+    let all = v1::ListSchemasRequest {
         with_deleted: true,
         with_text: true,
-        ..SchemaFilter::default()
+        ..v1::ListSchemasRequest::default()
     };
-    for one in admin.list_schemas(&all).await? {
-        let (subject, version, schema) = (one.subject, one.version, one.schema);
+    for one in admin.tools().list_schemas(&all).await? {
+        let (subject, version, schema) = (&one.subject, one.version, one.schema());
         facts.push(format!(
             "schema {subject} {version} {} {} {} {}",
-            one.is_deleted, schema.id, schema.guid, schema.text
+            one.deleted,
+            schema.id,
+            schema.to_guid().context("no GUID")?,
+            schema.text
         ));
     }
     for key in admin.tools().list_access_keys(None).await? {
@@ -240,26 +253,29 @@ pub(super) async fn facts(admin: &Admin) -> Result<Vec<String>> {
 }
 
 async fn queue_facts(admin: &Admin, name: &str) -> Result<Vec<String>> {
-    let queue = admin.describe_queue(name).await?;
+    let queue = admin.tools().describe_queue(name).await?;
     let set = queue.configs.iter().filter(|config| !config.is_default);
     let set: Vec<_> = set.map(|config| (&config.name, &config.value)).collect();
     let mut facts = vec![format!(
         "queue {name} {} {:?} {set:?}",
-        queue.summary.queue_id, queue.summary.topics
+        queue.summary().id().context("no id")?,
+        queue.summary().topics
     )];
     let end = queue
         .partitions
         .first()
         .and_then(|partition| partition.high_watermark);
     for offset in 0..end.context("the queue's end is unknown")? {
-        let one = admin.inspect_record(name, &position(offset)).await?;
+        let one = admin.tools().inspect_record(name, &position(offset)).await?;
         facts.push(format!(
             "state {name} {offset} {:?} {} {:?}",
-            one.state, one.deliveries, one.reason
+            one.state(),
+            one.deliveries,
+            non_empty(&one.reason)
         ));
     }
-    for one in admin.list_dead_letters(name, None).await?.dead_letters {
-        let copy = one.dead_letter.map(|copy| copy.to_string());
+    for one in admin.tools().dead_letters(name).page(None).await?.0 {
+        let copy = one.dead_letter.as_ref().map(ToString::to_string);
         facts.push(format!("dead {name} {} {copy:?}", one.position));
     }
     Ok(facts)

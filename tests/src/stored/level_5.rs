@@ -8,6 +8,7 @@ use tidelog_amqp::method::Bind;
 use tidelog_amqp::{Content, Method, Properties, Value};
 use tidelog_client::admin::BindingEnd;
 use tidelog_client::{Admin, Client, NewTopic, Record};
+use tidelog_toolkit::admin::{AdminExt as _, non_empty};
 
 use super::{BROKERS, BUCKET, BUCKET_KEY, PASSWORD, serve_level_5};
 use crate::amqp::client::{AmqpClient, Login};
@@ -66,7 +67,7 @@ pub(super) async fn write(cluster: &mut Cluster) -> Result<AmqpClient> {
     wait::until("all dead letters", READY, async || {
         ensure!(shop.counts("dead").await?.0 == 4);
         for queue in ["shop.orders", "shop.short"] {
-            let counts = client.admin().describe_queue(queue).await?.summary.counts;
+            let counts = client.admin().tools().queue_summary(queue).await?.counts;
             ensure!(
                 counts.is_some_and(|counts| counts.dead == 0),
                 "{queue}: {counts:?}"
@@ -214,11 +215,11 @@ pub(super) async fn facts(admin: &Admin) -> Result<Vec<String>> {
             ));
         }
     }
-    for queue in admin.list_queues(None).await? {
+    for queue in admin.tools().list_queues(None).await? {
         let name = queue.name;
         facts.push(format!(
             "owner {name} {:?}",
-            admin.queue_details(&name).await?.owner
+            non_empty(admin.tools().describe_queue(&name).await?.owner)
         ));
         let found = routing.queue_use(&name).await?;
         facts.extend(found.declaration.map(|one| {

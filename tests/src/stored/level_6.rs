@@ -137,8 +137,8 @@ async fn write_messages(depot: &mut AmqpClient, admin: &Admin) -> Result<()> {
         let tag = depot.take(queue).await?.tag;
         depot.call(methods::reject(tag)).await?;
         wait::until("a dead letter", READY, async || {
-            let found = admin.describe_queue(&format!("{DEPOT}.{queue}")).await?;
-            let counts = found.summary.counts;
+            let found = admin.tools().describe_queue(&format!("{DEPOT}.{queue}")).await?;
+            let counts = found.summary().counts;
             ensure!(counts.is_some_and(|counts| counts.dead == 1), "{counts:?}");
             Ok(())
         })

@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Result, ensure};
-use tidelog_client::admin::Redrive;
+use tidelog_client::admin::v1;
 use tidelog_tests::amqp::methods::{Flag, declare};
 use tidelog_tests::amqp::parked::park;
 use tidelog_tests::cluster::READY;
 use tidelog_tests::steps::queues::connect;
 use tidelog_tests::{amqp, wait};
+use tidelog_toolkit::admin::AdminExt as _;
 
 const LETTERS: usize = 6000;
 
@@ -28,8 +29,8 @@ async fn crash_during_a_redrive_loses_no_letter() -> Result<()> {
 
     let admin = connect(&cluster).await?.admin();
     let redrive = tokio::spawn(async move {
-        let letters = admin.dead_letters("payment").parked_in(Some("parking"));
-        letters.redrive(&Redrive::default(), drop).await
+        let letters = admin.tools().dead_letters("payment").parked_in(Some("parking"));
+        letters.redrive(&v1::RedriveRequest::default(), |_| ()).await
     });
     wait::until("the first copies", READY, async || {
         ensure!(client.counts("payment").await?.0 > 0, "none yet");
@@ -48,12 +49,12 @@ async fn crash_during_a_redrive_loses_no_letter() -> Result<()> {
         .collect();
     let (admin, sent_count) = (client.admin(), found.len());
     for queue in ["payment", "mail"] {
-        let (letters, mut token) = (admin.dead_letters(queue).parked_in(Some("parking")), None);
+        let (letters, mut token) = (admin.tools().dead_letters(queue).parked_in(Some("parking")), None);
         loop {
-            let page = letters.page(token.as_deref()).await?;
-            let values = page.dead_letters.into_iter().filter_map(|one| one.record?.value);
+            let (page, next) = letters.page(token.as_deref()).await?;
+            let values = page.into_iter().filter_map(|one| one.record?.value);
             found.extend(values.map(|value| String::from_utf8_lossy(&value).into_owned()));
-            token = page.next_token;
+            token = next;
             if token.is_none() {
                 break;
             }

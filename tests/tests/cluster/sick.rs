@@ -16,6 +16,7 @@ use tidelog_tests::scenario::in_sync;
 use tidelog_tests::stalls::Stalls;
 use tidelog_tests::steps::bystanders::{self, Bystander};
 use tidelog_tests::{amqp, wait};
+use tidelog_toolkit::admin::AdminExt as _;
 use tokio::time::timeout;
 
 const TOPIC: &str = "orders";
@@ -159,9 +160,9 @@ async fn frozen_broker_holds_up_no_bystander_and_thaws_with_the_new_bindings() -
     let counts = wait::until("the counts", TIMEOUT, async || {
         client
             .admin()
-            .describe_queue("jobs")
+            .tools()
+            .queue_summary("jobs")
             .await?
-            .summary
             .counts
             .context("none")
     })

@@ -137,7 +137,7 @@ async fn every_panel_and_rule_finds_its_metrics_at_a_secure_broker() -> Result<(
         client.admin().tools().alter_mirror("old", 1, change).await?;
     }
     // Drops have a series only after the first.
-    client.admin().purge_queue("unwanted").await?;
+    client.admin().tools().purge_queue("unwanted").await?;
     let member = client.group("billing").topics(["orders"]);
     let mut member = member.auto_offset_reset(OffsetReset::Earliest).build().await?;
     let record = member.recv().await?;

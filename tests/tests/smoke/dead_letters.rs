@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use futures::FutureExt;
 use serde_json::json;
-use tidelog_client::admin::{ConfigChange, QueueChange, Redrive};
+use tidelog_client::admin::{ConfigChange, v1};
 use tidelog_client::producer::Compression;
 use tidelog_client::queue::Outcome;
 use tidelog_client::{Client, NewQueue, NewTopic};
@@ -13,6 +13,7 @@ use tidelog_tests::secure::{self, Mode};
 use tidelog_tests::sqs::client::{SqsClient, arn, url};
 use tidelog_tests::steps::queues::{HOUR, Queue, TIMEOUT, connect, run_all};
 use tidelog_tests::{sqs, wait};
+use tidelog_toolkit::admin::{AdminExt as _, dead_letters_to, queue_setting};
 
 async fn trim(client: &Client, topic: &str, to: u64) -> Result<()> {
     let partition = client.partitions(topic).await?.remove(0);
@@ -190,7 +191,8 @@ async fn move_keeps_order_and_repeats_nothing(client: &Client, sqs: &SqsClient) 
     queue.admin.delete_queue("ordered-dead").await?;
     queue
         .admin
-        .alter_queue("ordered", QueueChange::default().dead_letters("ordered-dead"))
+        .tools()
+        .alter_queue("ordered", dead_letters_to("ordered-dead"))
         .await?;
     assert_eq!(queue.move_back(sqs).await?["Status"], "COMPLETED");
     accept("trimmed").await?;
@@ -220,7 +222,7 @@ async fn move_reaches_a_queue_that_was_created_again(client: &Client, sqs: &SqsC
     let old = Queue::with_letters(client, "again", &[]).await?;
     old.kill(old.record("letter")).await?;
     old.admin.delete_topic("again").await?;
-    for result in dry_and_real(&old, Redrive::default()).await {
+    for result in dry_and_real(&old, v1::RedriveRequest::default()).await {
         ensure!(
             result.as_ref().is_err_and(|text| text.contains("topic restore")),
             "{result:?}"
@@ -244,12 +246,12 @@ async fn circle_without_a_worker_stops_and_loses_nothing(client: &Client) -> Res
         Queue::create(client, "pong", &ttl).await?,
     );
     for (from, to) in [("ping", "pong"), ("pong", "ping")] {
-        let change = QueueChange::default().set("errors.deadletterqueue.topic.name", to);
-        ping.admin.alter_queue(from, change).await?;
+        let change = queue_setting("errors.deadletterqueue.topic.name", to);
+        ping.admin.tools().alter_queue(from, change).await?;
     }
     ping.send(&["ball"]).await?;
     wait::until("the circle to be named", TIMEOUT, async || {
-        let summary = pong.admin.describe_queue("pong").await?.summary;
+        let summary = pong.admin.tools().queue_summary("pong").await?;
         ensure!(
             format!("{:?}", summary.hindrance).contains("in a circle"),
             "{summary:?}"
@@ -263,11 +265,19 @@ async fn circle_without_a_worker_stops_and_loses_nothing(client: &Client) -> Res
 }
 
 /// Returns the counts of a dry run and of its redrive, or their errors.
-async fn dry_and_real(queue: &Queue, mut redrive: Redrive) -> Vec<Result<(u64, u64, u64), String>> {
+async fn dry_and_real(
+    queue: &Queue,
+    mut redrive: v1::RedriveRequest,
+) -> Vec<Result<(u64, u64, u64), String>> {
     let mut both = Vec::new();
     for preview in [true, false] {
         redrive.preview = preview;
-        let counts = queue.admin.dead_letters(queue.name).redrive(&redrive, drop).await;
+        let counts = queue
+            .admin
+            .tools()
+            .dead_letters(queue.name)
+            .redrive(&redrive, |_| ())
+            .await;
         both.push(
             counts
                 .map(|it| (it.changed, it.gone, it.held))
@@ -282,11 +292,11 @@ async fn dry_run_counts_only_what_the_redrive_takes(client: &Client) -> Result<(
     queue.kill(queue.record("taken").header("kind", "new")).await?;
     queue.kill(queue.record("filtered")).await?;
     trim(client, "dry", 2).await?;
-    let filter = QueueChange::default().set("share.filter.headers", "kind=new");
-    queue.admin.alter_queue("dry", filter).await?;
-    let republish = Redrive {
+    let filter = queue_setting("share.filter.headers", "kind=new");
+    queue.admin.tools().alter_queue("dry", filter).await?;
+    let republish = v1::RedriveRequest {
         republish: true,
-        ..Redrive::default()
+        ..v1::RedriveRequest::default()
     };
     assert_eq!(
         dry_and_real(&queue, republish).await,
@@ -302,11 +312,12 @@ async fn dry_run_counts_the_room_of_all_its_steps(client: &Client) -> Result<()>
         .send_all_at(vec![queue.record("dead"); 300], 0)
         .await?;
     queue.until_counts([0, 0, 0, 300]).await?;
-    let limit = QueueChange::default()
-        .set("share.max.length", "250")
-        .remove("share.message.ttl.ms");
-    queue.admin.alter_queue("narrow", limit).await?;
-    for result in dry_and_real(&queue, Redrive::default()).await {
+    let limit = v1::AlterQueueRequest {
+        remove: vec!["share.message.ttl.ms".into()],
+        ..queue_setting("share.max.length", "250")
+    };
+    queue.admin.tools().alter_queue("narrow", limit).await?;
+    for result in dry_and_real(&queue, v1::RedriveRequest::default()).await {
         ensure!(
             result.as_ref().is_err_and(|text| text.contains("has no room")),
             "{result:?}"
@@ -345,11 +356,20 @@ async fn forged_letters(client: &Client, sqs: &SqsClient) -> Result<()> {
             .send(copy)
             .await?;
     }
-    let republish = Redrive {
+    let republish = v1::RedriveRequest {
         republish: true,
-        ..Redrive::default()
+        ..v1::RedriveRequest::default()
     };
-    assert_eq!(queue.admin.redrive("forged", &republish, drop).await?.changed, 0);
+    assert_eq!(
+        queue
+            .admin
+            .tools()
+            .dead_letters("forged")
+            .redrive(&republish, |_| ())
+            .await?
+            .changed,
+        0
+    );
 
     queue.kill(queue.record("real")).await?;
     assert_eq!(queue.move_back(sqs).await?["ApproximateNumberOfMessagesMoved"], 1);
@@ -458,7 +478,13 @@ async fn copies_end_with_the_owners_right_until_a_take_over() -> Result<()> {
     let stays_dead = async |copied| {
         queue.send(&["secret"]).await?;
         wait::until("a refused copy", TIMEOUT, async || {
-            let partition = queue.admin.describe_queue("pay").await?.partitions.remove(0);
+            let partition = queue
+                .admin
+                .tools()
+                .describe_queue("pay")
+                .await?
+                .partitions
+                .remove(0);
             ensure!(
                 partition
                     .hindrance

@@ -4,13 +4,14 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
-use tidelog_client::admin::Redrive;
+use tidelog_client::admin::v1;
 use tidelog_client::queue::{Acknowledgement, Outcome, ReceiveOptions};
 use tidelog_client::{Client, ErrorCode, ErrorKind, NewQueue, NewTopic, Producer, Record};
 use tidelog_tests::cluster::api::Api;
 use tidelog_tests::cluster::{Cluster, http_get};
 use tidelog_tests::program::{Program, refused, stderr};
 use tidelog_tests::wait;
+use tidelog_toolkit::admin::AdminExt as _;
 
 const TIMEOUT: Duration = Duration::from_mins(1);
 
@@ -212,9 +213,9 @@ async fn dead_letter(client: &Client, tidelog: &Program) -> Result<()> {
     admin.acknowledge(Some("jobs"), &[reject]).await?.remove(0)?;
     let is_copied = async || {
         admin
-            .describe_queue("jobs")
+            .tools()
+            .queue_summary("jobs")
             .await?
-            .summary
             .dead_letters
             .filter(|count| *count == 1)
             .context("none")
@@ -228,11 +229,19 @@ async fn dead_letter(client: &Client, tidelog: &Program) -> Result<()> {
     admin
         .delete_records([(client.partitions("jobs").await?.remove(0), 1)])
         .await?;
-    let republish = Redrive {
+    let republish = v1::RedriveRequest {
         republish: true,
-        ..Redrive::default()
+        ..v1::RedriveRequest::default()
     };
-    assert_eq!(admin.redrive("jobs", &republish, drop).await?.changed, 1);
+    assert_eq!(
+        admin
+            .tools()
+            .dead_letters("jobs")
+            .redrive(&republish, |_| ())
+            .await?
+            .changed,
+        1
+    );
     assert_eq!(inspect("jobs")?["offset"], 1);
     Ok(())
 }

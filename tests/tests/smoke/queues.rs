@@ -5,14 +5,15 @@ use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context, Result, ensure};
 use futures::future::{FutureExt, try_join_all};
-use tidelog_client::admin::v1::DescribeHistoryRequest;
-use tidelog_client::admin::{ConfigChange, QueueChange, RecordState, Redrive, Route};
-use tidelog_client::queue::{Acknowledgement, Outcome, ReceiveOptions, RecordPosition};
+use tidelog_client::admin::v1::{DescribeHistoryRequest, RecordState};
+use tidelog_client::admin::{ConfigChange, Route, v1};
+use tidelog_client::queue::{Acknowledgement, Outcome, ReceiveOptions};
 use tidelog_client::{Client, ErrorCode, NewQueue, NewTopic, Record};
 use tidelog_tests::cluster::Cluster;
 use tidelog_tests::program::{Program, stderr};
 use tidelog_tests::steps::queues::{HOUR, Queue, TIMEOUT, connect, release, run_all, within};
 use tidelog_tests::wait;
+use tidelog_toolkit::admin::{AdminExt as _, dead_letters_to};
 
 const ATTEMPTS: &str = "share.delivery.count.limit";
 const HOUR_MS: i64 = 3_600_000;
@@ -66,10 +67,10 @@ async fn life_cycle(client: &Client) -> Result<()> {
     for _ in 0..2 {
         queue.acknowledge(&message.receipt, Outcome::Accept).await?;
     }
-    assert_eq!(queue.inspect(0).await?.state, RecordState::Done);
-    assert_eq!(queue.inspect(3).await?.state, RecordState::NotWritten);
+    assert_eq!(queue.inspect(0).await?.state(), RecordState::Done);
+    assert_eq!(queue.inspect(3).await?.state(), RecordState::NotWritten);
     wait::until("each queue's own backlog", TIMEOUT, async || {
-        let listed = admin.list_queues(Some("life")).await?;
+        let listed = admin.tools().list_queues(Some("life")).await?;
         let backlogs = listed
             .iter()
             .map(|it| (it.name.as_str(), it.counts.map(|it| it.available)));
@@ -82,8 +83,8 @@ async fn life_cycle(client: &Client) -> Result<()> {
     let held = queue.next(HOUR).await?;
     assert_eq!(
         (
-            admin.preview_purge("life").await?,
-            admin.purge_queue("life").await?
+            admin.tools().preview_purge("life").await?,
+            admin.tools().purge_queue("life").await?
         ),
         (2, 2)
     );
@@ -147,7 +148,7 @@ async fn renewal_and_close(client: &Client) -> Result<()> {
     wait::until("a renewed lock", TIMEOUT, async || {
         let status = queue.inspect(1).await?;
         ensure!(status.time_ms > first_end && status.deliveries == 1, "{status:?}");
-        ensure!(status.worker.as_deref() == Some("ada"), "{status:?}");
+        ensure!(status.worker == "ada", "{status:?}");
         Ok(())
     })
     .await?;
@@ -157,8 +158,7 @@ async fn renewal_and_close(client: &Client) -> Result<()> {
     drop(held);
     let dropped = queue.next(HOUR).await?;
     assert_eq!((dropped.record.offset, dropped.delivery), (0, 2));
-    let reason = queue.inspect(0).await?.reason;
-    assert_eq!(reason.as_deref(), Some("the worker dropped the message"));
+    assert_eq!(queue.inspect(0).await?.reason, "the worker dropped the message");
     Ok(())
 }
 
@@ -177,23 +177,29 @@ async fn retries_and_redrive_in_place(client: &Client) -> Result<()> {
         queue.acknowledge(&message.receipt, release("no funds")).await?;
     }
     queue.until_counts([0, 0, 0, 1]).await?;
-    let dead = queue.admin.list_dead_letters("retries", None).await?.dead_letters;
+    let dead = queue.admin.tools().dead_letters("retries").page(None).await?.0;
     ensure!(
-        dead.len() == 1 && (dead[0].state, dead[0].deliveries) == (RecordState::Dead, 3),
+        dead.len() == 1 && (dead[0].state(), dead[0].deliveries) == (RecordState::Dead, 3),
         "{dead:?}"
     );
-    ensure!(
-        dead[0].reason.as_ref().is_some_and(|it| it.contains("no funds")),
-        "{dead:?}"
-    );
+    ensure!(dead[0].reason.contains("no funds"), "{dead:?}");
 
     for preview in [true, false] {
         assert_eq!(queue.poll().await?, []);
-        let redrive = Redrive {
+        let redrive = v1::RedriveRequest {
             preview,
-            ..Redrive::default()
+            ..v1::RedriveRequest::default()
         };
-        assert_eq!(queue.admin.redrive("retries", &redrive, drop).await?.changed, 1);
+        assert_eq!(
+            queue
+                .admin
+                .tools()
+                .dead_letters("retries")
+                .redrive(&redrive, |_| ())
+                .await?
+                .changed,
+            1
+        );
     }
     let again = queue.next(HOUR).await?;
     assert_eq!(again.delivery, 1);
@@ -205,13 +211,22 @@ async fn retries_and_redrive_in_place(client: &Client) -> Result<()> {
             },
         )
         .await?;
-    let discard = Redrive {
-        only: vec![again.record.position()],
+    let discard = v1::RedriveRequest {
+        only: vec![again.record.position().into()],
         discard: true,
-        ..Redrive::default()
+        ..v1::RedriveRequest::default()
     };
-    assert_eq!(queue.admin.redrive("retries", &discard, drop).await?.changed, 1);
-    assert_eq!(queue.inspect(0).await?.state, RecordState::Discarded);
+    assert_eq!(
+        queue
+            .admin
+            .tools()
+            .dead_letters("retries")
+            .redrive(&discard, |_| ())
+            .await?
+            .changed,
+        1
+    );
+    assert_eq!(queue.inspect(0).await?.state(), RecordState::Discarded);
     queue.until_counts([0; 4]).await
 }
 
@@ -219,7 +234,8 @@ async fn dead_letter_topic(client: &Client) -> Result<()> {
     let queue = Queue::create(client, "cards", &[]).await?;
     let admin = &queue.admin;
     admin
-        .alter_queue("cards", QueueChange::default().dead_letters("cards-dead"))
+        .tools()
+        .alter_queue("cards", dead_letters_to("cards-dead"))
         .await?;
     for value in ["trimmed", "kept"] {
         let record = Record::to("cards").key("ada").value(value).header("trace", "7");
@@ -233,7 +249,7 @@ async fn dead_letter_topic(client: &Client) -> Result<()> {
         for offset in 0..2 {
             let status = queue.inspect(offset).await?;
             ensure!(
-                status.state == RecordState::DeadLetter && status.dead_letter.is_some(),
+                status.state() == RecordState::DeadLetter && status.dead_letter.is_some(),
                 "{status:?}"
             );
         }
@@ -259,23 +275,24 @@ async fn dead_letter_topic(client: &Client) -> Result<()> {
         let found = String::from_utf8_lossy(copy.header(key).unwrap_or_default());
         ensure!(found.ends_with(value), "{key}: {copy:?}");
     }
-    let held = Redrive {
-        only: vec![RecordPosition {
-            topic: None,
+    let held = v1::RedriveRequest {
+        only: vec![v1::RecordPosition {
+            topic: String::new(),
             partition: 0,
             offset: offset.parse()?,
         }],
-        ..Redrive::default()
+        ..v1::RedriveRequest::default()
     };
     for preview in [true, false] {
         let counts = admin
+            .tools()
+            .dead_letters("cards")
             .redrive(
-                "cards",
-                &Redrive {
+                &v1::RedriveRequest {
                     preview,
                     ..held.clone()
                 },
-                drop,
+                |_| (),
             )
             .await?;
         assert_eq!((counts.changed, counts.gone, counts.held), (0, 0, 1));
@@ -286,18 +303,30 @@ async fn dead_letter_topic(client: &Client) -> Result<()> {
     admin
         .delete_records([(client.partitions("cards").await?.remove(0), 1)])
         .await?;
-    let counts = admin.redrive("cards", &Redrive::default(), drop).await?;
+    let counts = admin
+        .tools()
+        .dead_letters("cards")
+        .redrive(&v1::RedriveRequest::default(), |_| ())
+        .await?;
     assert_eq!((counts.changed, counts.gone), (1, 1));
     let original = queue.next(HOUR).await?;
     assert_eq!((original.record.offset, original.delivery), (1, 1));
-    let republish = Redrive {
+    let republish = v1::RedriveRequest {
         republish: true,
-        ..Redrive::default()
+        ..v1::RedriveRequest::default()
     };
-    assert_eq!(admin.redrive("cards", &republish, drop).await?.changed, 1);
+    assert_eq!(
+        admin
+            .tools()
+            .dead_letters("cards")
+            .redrive(&republish, |_| ())
+            .await?
+            .changed,
+        1
+    );
     let republished = queue.next(HOUR).await?.record;
     ensure!((republished.offset, republished.value.as_deref()) == (2, Some(&b"trimmed"[..])));
-    assert_eq!(admin.describe_queue("cards").await?.summary.dead_letters, Some(0));
+    assert_eq!(admin.tools().queue_summary("cards").await?.dead_letters, Some(0));
     Ok(())
 }
 
@@ -324,7 +353,7 @@ async fn history(client: &Client, cluster: &Cluster) -> Result<()> {
 async fn dead_letters_after_changes(client: &Client) -> Result<()> {
     let queue = Queue::create(client, "changed", &[]).await?;
     let (admin, name) = (&queue.admin, queue.name);
-    let letters_to = |topic| admin.alter_queue(name, QueueChange::default().dead_letters(topic));
+    let letters_to = |topic| admin.tools().alter_queue(name, dead_letters_to(topic));
     letters_to("changed-dead").await?;
     queue.send(&["a"]).await?;
     let reject = Outcome::Reject {
@@ -334,7 +363,16 @@ async fn dead_letters_after_changes(client: &Client) -> Result<()> {
         .acknowledge(&queue.next(HOUR).await?.receipt, reject)
         .await?;
     queue.until_counts([0; 4]).await?;
-    let copy_topic = async || anyhow::Ok(queue.inspect(0).await?.dead_letter.and_then(|copy| copy.topic));
+    let copy_topic = async || {
+        anyhow::Ok(
+            queue
+                .inspect(0)
+                .await?
+                .dead_letter
+                .as_ref()
+                .map(|copy| copy.topic.clone()),
+        )
+    };
     ensure!(
         copy_topic()
             .await?
@@ -348,12 +386,12 @@ async fn dead_letters_after_changes(client: &Client) -> Result<()> {
         .create_queue(NewQueue::new(name, [name]).dead_letters("changed-dead"))
         .await?;
     let redrive = async |preview, republish| {
-        let redrive = Redrive {
+        let redrive = v1::RedriveRequest {
             preview,
             republish,
-            ..Redrive::default()
+            ..v1::RedriveRequest::default()
         };
-        let counts = admin.redrive(name, &redrive, |_| {}).await?;
+        let counts = admin.tools().dead_letters(name).redrive(&redrive, |_| {}).await?;
         anyhow::Ok((counts.changed, counts.gone))
     };
     assert_eq!(
@@ -393,10 +431,10 @@ async fn times(client: &Client) -> Result<()> {
     queue.until_counts([0, 0, 3, 2]).await?;
     let delayed = queue.inspect(0).await?;
     ensure!(
-        delayed.state == RecordState::Delayed && delayed.time_ms >= Some(now + HOUR_MS),
+        delayed.state() == RecordState::Delayed && delayed.time_ms >= Some(now + HOUR_MS),
         "{delayed:?}"
     );
-    assert_eq!(queue.inspect(1).await?.state, RecordState::Dead);
+    assert_eq!(queue.inspect(1).await?.state(), RecordState::Dead);
     Ok(())
 }
 
@@ -450,15 +488,16 @@ async fn lost_topics(client: &Client) -> Result<()> {
     let clash = NewQueue::new("lost-clash", ["lost"]).dead_letters("lost-name");
     ensure!(code(admin.create_queue(clash).await) == Some(ErrorCode::InvalidConfig));
     admin
-        .alter_queue("lost", QueueChange::default().dead_letters("lost-dead"))
+        .tools()
+        .alter_queue("lost", dead_letters_to("lost-dead"))
         .await?;
     admin.delete_queue("lost-dead").await?;
     admin.delete_topic_at_once("lost").await?;
     wait::until("the queue to tell of its losses", TIMEOUT, async || {
-        let listed = admin.list_dead_letters("lost", None).await;
+        let listed = admin.tools().dead_letters("lost").page(None).await;
         ensure!(code(listed) == Some(ErrorCode::InvalidRequest));
         let polled = admin.receive("lost", &ReceiveOptions::default()).await?.hindrance;
-        let described = admin.describe_queue("lost").await?.summary.hindrance;
+        let described = admin.tools().queue_summary("lost").await?.hindrance;
         for hindrance in [polled, described] {
             ensure!(hindrance.is_some_and(|it| it.message.contains("deleted permanently")));
         }

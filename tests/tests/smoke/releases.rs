@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result, ensure};
 use serde_json::json;
-use tidelog_client::admin::Redrive;
+use tidelog_client::admin::v1;
 use tidelog_client::queue::{Acknowledgement, Outcome, ReceiveOptions};
 use tidelog_client::{Admin, Client, ErrorCode, Record};
 use tidelog_tests::clocks::WrongClocks;
@@ -153,7 +153,11 @@ async fn work_goes_on(cluster: &Cluster, admin: &Admin, manifest: &mut Manifest)
         ..ReceiveOptions::default()
     };
     for (queue, offsets) in [("work", vec![2, 6, 7]), ("failing", (0..8).collect())] {
-        admin.redrive(queue, &Redrive::default(), drop).await?;
+        admin
+            .tools()
+            .dead_letters(queue)
+            .redrive(&v1::RedriveRequest::default(), |_| ())
+            .await?;
         let messages = admin.receive(queue, &all).await?.messages;
         let found: Vec<u64> = messages.iter().map(|message| message.record.offset).collect();
         assert_eq!(found, offsets, "{queue}");

@@ -5,6 +5,7 @@ use futures::FutureExt as _;
 use tidelog_client::NewQueue;
 use tidelog_tests::steps::transactions::{TIMEOUT, becomes, instance, read, read_with, record, start, text};
 use tidelog_tests::wait;
+use tidelog_toolkit::admin::AdminExt as _;
 use tokio::time::timeout;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -53,7 +54,7 @@ async fn readers_get_all_of_a_transaction_or_nothing() -> Result<()> {
     worked.sort();
     assert_eq!(worked, ["a", "b", "later", "plain"]);
     wait::until("an empty queue", TIMEOUT, async || {
-        let partitions = client.admin().describe_queue("jobs").await?.partitions;
+        let partitions = client.admin().tools().describe_queue("jobs").await?.partitions;
         ensure!(
             partitions[0].start_offset == partitions[0].high_watermark,
             "{partitions:?}"

@@ -5,4 +5,6 @@ mod connection;
 mod error;
 mod limit_use;
 mod progress;
+mod queue;
+mod schema;
 mod trouble;

@@ -11,6 +11,7 @@ use clap::Arg;
 use clap_complete::engine::{ArgValueCompleter, CompletionCandidate};
 use tidelog_client::{Client, Result as ClientResult};
 use tidelog_cluster::routing::Vhost;
+use tidelog_toolkit::admin::AdminExt as _;
 use tidelog_types::shell::is_plain;
 
 use super::DEFAULT_BOOTSTRAP;
@@ -122,7 +123,7 @@ fn groups(typed: &OsStr) -> Vec<CompletionCandidate> {
 
 fn queues(typed: &OsStr) -> Vec<CompletionCandidate> {
     candidates(typed, async |client| {
-        client.admin().list_queue_names(None).await.map(in_vhost)
+        client.admin().tools().list_queue_names(None).await.map(in_vhost)
     })
 }
 

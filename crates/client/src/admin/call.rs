@@ -6,8 +6,8 @@ use tidelog_api::call::{Call, Idempotency, PagedCall, Reply};
 use tidelog_types::TopicPartition;
 use tokio::time::Instant;
 
-use super::Admin;
-use super::retry::{LagRetry, QUEUE_ATTEMPT_TIMEOUT};
+use super::retry::LagRetry;
+use super::{ATTEMPT_TIMEOUT, Admin};
 use crate::connection::Channel;
 use crate::error::Result;
 use crate::leaders::missing_leader;
@@ -82,13 +82,26 @@ impl Admin {
     pub async fn call_with<R: Call, T>(
         &self,
         route: Route<'_>,
-        mut request: R,
+        request: R,
         mut review: impl FnMut(&mut R, Result<R::Response>) -> Result<T>,
     ) -> Result<T> {
-        let inner = &self.client.inner;
+        self.call_with_refusal(route, request, |request, outcome, _| review(request, outcome))
+            .await
+    }
+
+    /// Like [`call_with`](Self::call_with), but `review` also gets the rest of a response that has
+    /// an error.
+    pub async fn call_with_refusal<R: Call, T>(
+        &self,
+        route: Route<'_>,
+        mut request: R,
+        mut review: impl FnMut(&mut R, Result<R::Response>, Option<R::Response>) -> Result<T>,
+    ) -> Result<T> {
+        let (inner, mut refused) = (&self.client.inner, None);
         if let Route::Broker(address) = route {
-            let outcome = send(inner.connections.to(address)?, request.clone(), self.timeout).await;
-            return review(&mut request, outcome.map_err(|refusal| refusal.error));
+            let channel = inner.connections.to(address)?;
+            let outcome = send(channel, request.clone(), self.timeout, &mut refused).await;
+            return review(&mut request, outcome.map_err(|refusal| refusal.error), refused);
         }
         if let Route::Leader(partition) = route {
             inner
@@ -103,12 +116,12 @@ impl Admin {
         let (mut named, mut was_redirected) = (None, false);
         loop {
             inner.metadata.check_cluster()?;
-            let attempt = self.attempt(route, named.take(), request.clone(), tries.left());
+            let attempt = self.attempt(route, named.take(), request.clone(), tries.left(), &mut refused);
             let outcome = Box::pin(attempt).await.map_err(|refusal| {
                 named = refusal.leader.filter(|_| refusal.error.needs_metadata());
                 refusal.error
             });
-            match review(&mut request, outcome) {
+            match review(&mut request, outcome, refused.take()) {
                 Ok(result) => return Ok(result),
                 // Only the first is followed at once, because two brokers may name each other.
                 Err(error) if error.is_retriable() && named.is_some() && !was_redirected => {
@@ -125,18 +138,16 @@ impl Admin {
         named: Option<LeaderHint>,
         request: R,
         left: Duration,
+        refused: &mut Option<R::Response>,
     ) -> Result<R::Response, RefusalWithHint> {
         let inner = &self.client.inner;
-        // A read leaves time for another broker. A change is not given up while it may succeed.
         let is_read = R::IDEMPOTENCY == Idempotency::NoSideEffects;
-        let longest = QUEUE_ATTEMPT_TIMEOUT.max(self.timeout / 2);
-        let timeout = if is_read { left.min(longest) } else { left };
-        let channel = self
-            .channel(route, named, timeout.min(super::ATTEMPT_TIMEOUT))
-            .await?;
+        let longest = self.attempt_timeout.or(is_read.then_some(ATTEMPT_TIMEOUT));
+        let timeout = longest.map_or(left, |longest| left.min(longest));
+        let channel = self.channel(route, named, timeout.min(ATTEMPT_TIMEOUT)).await?;
         let address = channel.address();
-        let sending = |channel| send(channel, request, timeout);
-        let outcome = if is_read {
+        let sending = |channel| send(channel, request, timeout, refused);
+        let outcome = if longest.is_some() {
             inner.metadata.unless_sick(channel, sending).await
         } else {
             sending(channel).await
@@ -180,11 +191,14 @@ async fn send<R: Call>(
     channel: Channel,
     request: R,
     timeout: Duration,
+    refused: &mut Option<R::Response>,
 ) -> Result<R::Response, RefusalWithHint> {
     let mut response = unary(channel, request, timeout).await?;
-    response
-        .take_error()
-        .map_or(Ok(response), |error| Err(error.into()))
+    let Some(error) = response.take_error() else {
+        return Ok(response);
+    };
+    *refused = Some(response);
+    Err(error.into())
 }
 
 #[cfg(test)]

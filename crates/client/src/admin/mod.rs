@@ -4,7 +4,7 @@ mod call;
 mod change;
 pub(crate) mod exchanges;
 mod groups;
-pub(crate) mod letters;
+
 mod mirrors;
 pub(crate) mod queues;
 pub(crate) mod read;
@@ -31,7 +31,7 @@ use crate::wire::log::{DeleteBefore, FindOffset, LeaderOperation, PartitionQuery
 
 pub use self::call::Route;
 pub use self::exchanges::Exchanges;
-pub use self::letters::DeadLetters;
+
 pub use self::mirrors::PartitionCopy;
 pub use self::read::{Excerpt, ExcerptBatch, OpenBatch, StoredBatch};
 pub use self::route::QueueRoute;
@@ -43,16 +43,7 @@ pub use crate::admin_types::exchanges::{
     Arguments, Destination, Exchange, ExchangeBinding, QueueDeclaration,
 };
 pub use crate::admin_types::queues::NewQueue;
-pub use crate::admin_types::queues::{
-    DeadLetterPage, DeadLetterRoute, ParkingQueue, PeekPage, PeekState, QueueChange, QueueConfig,
-    QueueCounts, QueueDeletion, QueueDescription, QueueDetails, QueueOverview, QueuePartition, QueueRates,
-    QueueSummary, QueueTotals, RecordState, RecordStatus, Redrive, RedriveCounts, RedriveStep,
-    WorkerDescription,
-};
-pub use crate::admin_types::schemas::{
-    KnownSchema, NewSchema, RegisteredSchema, Registration, ResolvedSchema, SchemaFilter, SchemaName,
-    SubjectSettings, SubjectVersion,
-};
+
 pub use crate::admin_types::{
     BrokerDescription, BrokerFigures, BrokerReport, ClusterDescription, CommittedOffset, ConfigChange,
     ConfigSource, CreatedTopic, DeletedListing, DeletedTopic, GroupCoordinator, GroupDescription,
@@ -101,6 +92,7 @@ const OTHER_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
 pub struct Admin {
     client: Client,
     timeout: Duration,
+    attempt_timeout: Option<Duration>,
 }
 
 impl Client {
@@ -109,6 +101,7 @@ impl Client {
         Admin {
             client: self.clone(),
             timeout: TIMEOUT,
+            attempt_timeout: None,
         }
     }
 }
@@ -118,6 +111,15 @@ impl Admin {
     #[must_use]
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = crate::duration::bounded(timeout);
+        self
+    }
+
+    /// Sets how long one broker gets for a [`call`](Self::call) before another is tried. A broker
+    /// that the cluster marks as sick is left earlier. By default a read gets five seconds, and a
+    /// change is not given up while it may succeed.
+    #[must_use]
+    pub fn attempt_timeout(mut self, timeout: Duration) -> Self {
+        self.attempt_timeout = Some(timeout);
         self
     }
 

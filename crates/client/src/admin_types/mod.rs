@@ -2,7 +2,6 @@
 
 pub(crate) mod exchanges;
 pub(crate) mod queues;
-pub(crate) mod schemas;
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -3,20 +3,21 @@
 use std::collections::HashMap;
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tidelog_record::{SchemaFrame, SchemaKey};
 use tidelog_types::{
-    ErrorCode, RecordPart, SchemaFormat, SchemaReference, SchemaValidation, Subject, TopicName,
+    ErrorCode, RecordPart, SchemaFormat, SchemaId, SchemaReference, SchemaValidation, Subject, TopicName,
 };
 
-use crate::admin::Admin;
-use crate::admin_types::schemas::{NewSchema, SchemaName};
+use crate::admin::{Admin, Route, v1};
+
 use crate::client::Client;
 use crate::encoded::EncodedRecord;
 use crate::error::{Error, ErrorKind, Result};
-use crate::wire::schemas::ForCodec;
+use crate::wire::malformed;
 
 /// Maximum number of writers' schemas that a codec remembers.
 const MAX_SCHEMAS: usize = 1_000;
@@ -95,7 +96,7 @@ impl Client {
         read: Option<Loader<Read<T>>>,
     ) -> CodecBuilder<T, ENCODES, DECODES> {
         CodecBuilder {
-            admin: self.admin(),
+            admin: self.admin().attempt_timeout(Duration::MAX),
             format: Format { format, write, read },
             topic: topic.to_owned(),
             part: RecordPart::Value,
@@ -144,17 +145,16 @@ impl<T, const ENCODES: bool, const DECODES: bool> CodecBuilder<T, ENCODES, DECOD
     /// the topic's consumers or producers.
     pub async fn build(self) -> Result<Codec<T, ENCODES, DECODES>> {
         let subject = Subject::of(&self.topic.parse::<TopicName>()?, self.part);
-        let name = match self.text {
+        let version = match self.text {
             Some(text) => {
-                let mut new = NewSchema::new(subject.as_str(), self.format.format, text);
-                new.references = self.references;
-                SchemaName::Version(
-                    new.subject.clone(),
-                    self.admin.register_schema(&new).await?.version.version,
-                )
+                let mut new = v1::NewSchema::new(subject.as_str(), self.format.format, text);
+                new.references = self.references.into_iter().map(Into::into).collect();
+                let registered = self.admin.call(Route::Any, new).await?.version;
+                Some(registered.ok_or_else(|| malformed("schema version"))?.version)
             }
-            None => SchemaName::Latest(subject.to_string()),
+            None => None,
         };
+        let request = v1::GetSchemaRequest::of_subject(subject.as_str(), version);
         let mut codec = Inner {
             admin: self.admin,
             format: self.format,
@@ -165,7 +165,7 @@ impl<T, const ENCODES: bool, const DECODES: bool> CodecBuilder<T, ENCODES, DECOD
             writer: None,
             readers: Mutex::default(),
         };
-        match codec.fetch(&name).await {
+        match codec.fetch(request, ErrorKind::InvalidArgument).await {
             // A consumer may start before the first producer.
             Err(error) if error.code() == Some(ErrorCode::UnknownSubject) => {}
             found => {
@@ -173,9 +173,9 @@ impl<T, const ENCODES: bool, const DECODES: bool> CodecBuilder<T, ENCODES, DECOD
                 if is_named {
                     codec.message.get_or_insert_with(|| type_name::<T>().to_owned());
                 }
-                let prefix = match found.resolved.validation {
-                    SchemaValidation::Json => Vec::new(),
-                    _ => SchemaFrame::prefix(found.resolved.schema.id, &found.message_indexes),
+                let prefix = match found.validation.parse() {
+                    Ok(SchemaValidation::Json) => Vec::new(),
+                    _ => SchemaFrame::prefix(SchemaId(found.schema().id), &found.message_indexes),
                 };
                 codec.own_text = found.inlined;
                 let (text, subject) = (&codec.own_text, &codec.subject);
@@ -203,26 +203,39 @@ fn lacks_message(error: &Error) -> bool {
 }
 
 impl<T> Inner<T> {
-    /// Fetches a schema. Also returns true if a Protobuf message was found by its name.
-    async fn fetch(&self, name: &SchemaName) -> Result<(ForCodec, bool)> {
+    /// Fetches a schema. Also returns true if a Protobuf message was found by its name. A schema
+    /// of another format fails with the kind `mismatch`.
+    async fn fetch(
+        &self,
+        request: v1::GetSchemaRequest,
+        mismatch: ErrorKind,
+    ) -> Result<(v1::GetSchemaResponse, bool)> {
+        let get = |message: Option<&str>| {
+            let request = v1::GetSchemaRequest {
+                for_codec: true,
+                message: message.map(str::to_owned),
+                ..request.clone()
+            };
+            self.admin.call(Route::Any, request)
+        };
         let expected = self.format.format;
         let mut message =
             (expected == SchemaFormat::Protobuf).then(|| self.message.as_deref().unwrap_or(type_name::<T>()));
-        let found = match self.admin.schema_for_codec(name, message).await {
+        let found = match get(message).await {
             Err(error) if lacks_message(&error) && message.is_some() && self.message.is_none() => {
                 message = None;
-                self.admin.schema_for_codec(name, None).await?
+                get(None).await?
             }
             found => found?,
         };
-        let (id, format) = (found.resolved.schema.id, found.resolved.schema.format);
+        let id = found.schema().id;
+        let format = found
+            .schema()
+            .known_format()
+            .ok_or_else(|| malformed("schema format"))?;
         if format != expected {
-            let kind = match name {
-                SchemaName::Key(_) => ErrorKind::Decode,
-                _ => ErrorKind::InvalidArgument,
-            };
             let text = format!("schema {id} is {format}, but the codec is for {expected}");
-            return Err(Error::new(kind, text));
+            return Err(Error::new(mismatch, text));
         }
         Ok((found, message.is_some()))
     }
@@ -249,7 +262,11 @@ impl<T> Inner<T> {
         if let Some(known) = self.readers.lock().get(&key) {
             return Ok(Arc::clone(known));
         }
-        let (text, message_indexes) = match self.fetch(&SchemaName::Key(key)).await {
+        let request = match key {
+            SchemaKey::Id(id) => id.into(),
+            SchemaKey::Guid(guid) => guid.into(),
+        };
+        let (text, message_indexes) = match self.fetch(request, ErrorKind::Decode).await {
             Ok((found, _)) => (found.inlined, Some(found.message_indexes)),
             Err(error) if lacks_message(&error) && self.format.format == SchemaFormat::Protobuf => {
                 (String::new(), None)

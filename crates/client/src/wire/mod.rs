@@ -11,7 +11,7 @@ pub(crate) mod mirrors;
 pub(crate) mod produce;
 pub(crate) mod queue_messages;
 pub(crate) mod queues;
-pub(crate) mod schemas;
+
 pub(crate) mod session;
 pub(crate) mod transactions;
 pub(crate) mod work;

@@ -11,6 +11,7 @@ use crate::connection::Channel;
 use crate::error::{Error, Result};
 use crate::queue_types::{
     Acknowledgement, Hindrance, Outcome, QueueMessage, QueueRecord, ReceiveOptions, ReceivedMessages,
+    RecordPosition,
 };
 
 /// Brokers keep this much of a reason, so more is not sent.
@@ -37,7 +38,7 @@ pub(crate) async fn receive(
     accepted(response.error)?;
     Ok(ReceivedMessages {
         messages: messages(response.messages)?,
-        hindrance: response.hindrance.and_then(hindrance),
+        hindrance: response.hindrance,
     })
 }
 
@@ -101,24 +102,37 @@ pub(super) fn messages(all: Vec<v1::QueueMessage>) -> Result<Vec<QueueMessage>> 
             receipt: proto.receipt,
             delivery: proto.delivery,
             lock: Duration::from_millis(proto.lock_ms),
-            record: record(topic, proto.partition, content),
+            record: QueueRecord::from_message(topic, proto.partition, content),
         })
     };
     all.into_iter().map(message).collect()
 }
 
-pub(super) fn record(topic: TopicName, partition: u32, proto: v1::Record) -> QueueRecord {
-    let headers = proto.headers.iter().map(|header| HeaderView {
-        key: header.key.as_bytes(),
-        value: header.value.as_deref(),
-    });
-    QueueRecord {
-        topic,
-        partition,
-        offset: proto.offset,
-        timestamp_ms: proto.timestamp_ms.unwrap_or_default(),
-        key: proto.key,
-        value: proto.value,
-        headers: headers.collect(),
+impl QueueRecord {
+    /// Converts a record that a response has.
+    pub fn from_message(topic: TopicName, partition: u32, proto: v1::Record) -> Self {
+        let headers = proto.headers.iter().map(|header| HeaderView {
+            key: header.key.as_bytes(),
+            value: header.value.as_deref(),
+        });
+        Self {
+            topic,
+            partition,
+            offset: proto.offset,
+            timestamp_ms: proto.timestamp_ms.unwrap_or_default(),
+            key: proto.key,
+            value: proto.value,
+            headers: headers.collect(),
+        }
+    }
+}
+
+impl From<RecordPosition> for v1::RecordPosition {
+    fn from(position: RecordPosition) -> Self {
+        Self {
+            topic: position.topic.map_or_default(Into::into),
+            partition: position.partition,
+            offset: position.offset,
+        }
     }
 }

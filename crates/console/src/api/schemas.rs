@@ -6,7 +6,9 @@ use axum::Json;
 use axum::response::Response;
 use serde_json::{Value, json};
 use tidelog_client::ErrorCode;
-use tidelog_client::admin::{SchemaFilter, SchemaId, SchemaKey, SchemaName, SubjectVersion};
+use tidelog_client::admin::v1::SubjectVersion;
+use tidelog_client::admin::{Route, SchemaId, SchemaValidation, Subject, v1};
+use tidelog_toolkit::admin::{non_empty, page};
 use tidelog_toolkit::schemas::{ShownSchema, ShownVersion};
 
 use super::Answer;
@@ -25,14 +27,19 @@ pub(super) async fn subjects(session: Session, query: Query) -> Answer {
     query.allow(&["find", "skip", "limit"])?;
     let listing = query.listing(&["name"])?;
     let (admin, snapshot) = (session.admin(), session.snapshot().await?);
-    let filter = SchemaFilter {
+    let mut request = v1::ListSchemasRequest {
         latest_only: true,
-        ..SchemaFilter::default()
+        ..v1::ListSchemasRequest::default()
     };
-    let (mut rows, mut total, mut token) = (Vec::new(), 0_usize, None::<String>);
+    let (mut rows, mut total) = (Vec::new(), 0_usize);
     loop {
-        let (page, next) = admin.list_schemas_page(&filter, token.as_deref()).await?;
-        for latest in page.iter().filter(|one| listing.matches(one.subject.as_str())) {
+        let found = admin.call(Route::Any, request.clone()).await?;
+        let next = non_empty(found.next_token);
+        for latest in found
+            .versions
+            .iter()
+            .filter(|one| listing.matches(one.subject.as_str()))
+        {
             if listing.rows.contains(&total) {
                 rows.push(summary(latest, &snapshot));
             }
@@ -43,20 +50,20 @@ pub(super) async fn subjects(session: Session, query: Query) -> Answer {
                 json!({"subjects": rows, "total": total, "more": next.is_some()}),
             ));
         }
-        token = next;
+        request.page = Some(page(0, next.as_deref()));
     }
 }
 
 pub(super) async fn subject(session: Session, PathParts(name): PathParts<String>, query: Query) -> Answer {
     query.allow(&[])?;
-    let filter = SchemaFilter {
+    let filter = v1::ListSchemasRequest {
         prefix: name,
         with_deleted: true,
-        ..SchemaFilter::default()
+        ..v1::ListSchemasRequest::default()
     };
     let snapshot = session.snapshot().await?;
     let (newest, total) = newest_versions(&session, &filter, MAX_ROWS).await?;
-    let Some(latest) = newest.iter().find(|one| !one.is_deleted).or(newest.front()) else {
+    let Some(latest) = newest.iter().find(|one| !one.deleted).or(newest.front()) else {
         let text = format!(
             "subject {} does not exist, or you may not describe its topic",
             filter.prefix
@@ -70,12 +77,16 @@ pub(super) async fn subject(session: Session, PathParts(name): PathParts<String>
 }
 
 fn summary(latest: &SubjectVersion, snapshot: &Snapshot) -> Value {
-    let topic = latest.subject.topic().map(|(topic, _)| topic.to_string());
+    let topic = latest
+        .subject
+        .parse::<Subject>()
+        .ok()
+        .and_then(|subject| Some(subject.topic()?.0.to_string()));
     json!({
         "name": latest.subject,
         "latest": ShownVersion::from(latest),
         "topic": topic.filter(|topic| snapshot.has_topic(topic)),
-        "validation": latest.validation,
+        "validation": latest.validation.parse::<SchemaValidation>().ok(),
     })
 }
 
@@ -83,18 +94,16 @@ fn summary(latest: &SubjectVersion, snapshot: &Snapshot) -> Value {
 /// first. Also returns the number of all its versions.
 async fn newest_versions(
     session: &Session,
-    filter: &SchemaFilter,
+    filter: &v1::ListSchemasRequest,
     limit: usize,
 ) -> Result<(VecDeque<SubjectVersion>, usize), ApiError> {
-    let (mut newest, mut total, mut token) = (VecDeque::new(), 0, None::<String>);
+    let (mut newest, mut total, mut request) = (VecDeque::new(), 0, filter.clone());
     loop {
-        let (page, next) = session
-            .admin()
-            .list_schemas_page(filter, token.as_deref())
-            .await?;
-        for version in page {
+        let found = session.admin().call(Route::Any, request.clone()).await?;
+        let next = non_empty(found.next_token);
+        for version in found.versions {
             // Subjects with longer names come last.
-            if version.subject.as_str() != filter.prefix {
+            if version.subject != filter.prefix {
                 return Ok((newest, total));
             }
             newest.push_front(version);
@@ -104,7 +113,7 @@ async fn newest_versions(
         if next.is_none() {
             return Ok((newest, total));
         }
-        token = next;
+        request.page = Some(page(0, next.as_deref()));
     }
 }
 
@@ -114,9 +123,9 @@ pub(super) async fn of_topic(session: Session, PathParts(topic): PathParts<Strin
     session.topic(&topic).await?;
     let (mut newest, mut total) = (Vec::new(), 0);
     for part in ["value", "key"] {
-        let filter = SchemaFilter {
+        let filter = v1::ListSchemasRequest {
             prefix: format!("{topic}-{part}"),
-            ..SchemaFilter::default()
+            ..v1::ListSchemasRequest::default()
         };
         let (versions, count) = newest_versions(&session, &filter, MAX_VERSIONS).await?;
         total += count;
@@ -135,10 +144,10 @@ pub(super) async fn describe(
     let claim = session.limits.downloads.take(&session.user, THREAD_BYTES).await;
     let mut resolved = session
         .admin()
-        .schema(&SchemaName::Key(SchemaKey::Id(SchemaId(id))))
+        .call(Route::Any, v1::GetSchemaRequest::from(SchemaId(id)))
         .await?;
     resolved.references.clear();
-    let bytes = resolved.schema.text.len();
+    let bytes = resolved.schema().text.len();
     let write =
         move |out: &mut dyn std::io::Write| Ok(serde_json::to_writer(out, &ShownSchema::from(&resolved))?);
     Ok(with_records(bytes, async { claim }, write).await)

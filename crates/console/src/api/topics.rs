@@ -11,6 +11,7 @@ use tidelog_client::admin::{
     ConfigChange, ConfigSource, InvalidName, NewPartitions, PartitionDescription, TopicId, TopicKey,
 };
 use tidelog_client::{ErrorCode, NewTopic};
+use tidelog_toolkit::admin::AdminExt as _;
 use tidelog_toolkit::reordering;
 use tidelog_toolkit::suggest::near;
 use tidelog_toolkit::tiers::{ShownTiers, TierSizes};
@@ -147,7 +148,7 @@ async fn queue_names(session: &Session, snapshot: &Snapshot, topic: &str) -> Opt
         return Some(Vec::new());
     }
     let admin = session.admin().timeout(BROKER_TIMEOUT);
-    admin.list_queue_names(Some(topic)).await.ok()
+    admin.tools().list_queue_names(Some(topic)).await.ok()
 }
 
 pub(super) async fn history(session: Session, PathParts(name): PathParts<String>, query: Query) -> Answer {

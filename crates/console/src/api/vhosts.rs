@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use axum::Json;
 use serde_json::json;
-use tidelog_client::admin::QueueOverview;
+use tidelog_client::admin::v1::QueueSummary;
+use tidelog_toolkit::admin::non_empty;
 
 use super::Answer;
 use super::input::Query;
@@ -16,10 +17,10 @@ const ROOT: &str = "/";
 pub(super) struct Vhosts<'a>(BTreeMap<&'a str, &'a str>);
 
 impl<'a> Vhosts<'a> {
-    pub(super) fn of(queues: &'a [QueueOverview]) -> Self {
+    pub(super) fn of(queues: &'a [QueueSummary]) -> Self {
         let declared = queues.iter().filter_map(|queue| {
-            let vhost = queue.vhost.as_deref().filter(|vhost| *vhost != ROOT)?;
-            Some((prefix_of(&queue.summary.name), vhost))
+            let vhost = non_empty(queue.vhost.as_str()).filter(|vhost| *vhost != ROOT)?;
+            Some((prefix_of(&queue.name), vhost))
         });
         Self(declared.collect())
     }

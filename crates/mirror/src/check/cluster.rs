@@ -27,7 +27,7 @@ const OPERATIONS: [&str; 11] = [
 
 pub(super) async fn check(admin: &Admin, source: &mut Source, selection: &Selection, all: &mut Remarks) {
     let groups = all.seen("groups", source.groups().await).unwrap_or_default();
-    let queues = all.seen("Tidelog's queues", admin.list_queues(None).await);
+    let queues = all.seen("Tidelog's queues", admin.tools().list_queues(None).await);
     let queues: BTreeSet<_> = queues.into_iter().flatten().map(|queue| queue.name).collect();
     for group in groups
         .iter()

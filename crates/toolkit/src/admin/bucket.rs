@@ -62,7 +62,10 @@ impl Tools<'_> {
 
     /// Returns the restore points that the bucket keeps, oldest first.
     pub async fn list_restore_points(self) -> Result<Vec<RestorePoint>> {
-        let points = self.call(v1::ListRestorePointsRequest {}).await?.points;
+        let points = self
+            .call_within(Duration::MAX, v1::ListRestorePointsRequest {})
+            .await?
+            .points;
         Ok(points.into_iter().map(Into::into).collect())
     }
 

@@ -1,5 +1,7 @@
 //! Mirrors, which copy another cluster's topics with their offsets.
 
+use std::time::Duration;
+
 use std::sync::LazyLock;
 
 use tidelog_client::Result;
@@ -79,7 +81,7 @@ impl Tools<'_> {
                 topics_of: topics_of.unwrap_or_default().to_owned(),
                 after: topics.last().map_or_default(|last| last.name.to_string()),
             };
-            let page = self.call(request).await?;
+            let page = self.call_within(Duration::MAX, request).await?;
             for topic in page.topics {
                 topics.push(checked(topic)?);
             }

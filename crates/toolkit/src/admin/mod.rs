@@ -3,27 +3,38 @@
 
 mod bucket;
 mod connections;
+mod letters;
 mod load;
 mod mirrors;
 mod moves;
+mod queues;
 mod rules;
+mod schemas;
 mod security;
 mod transactions;
 mod vhosts;
 
+use std::time::Duration;
+
 use bytes::Bytes;
-use tidelog_client::admin::{Call, PagedCall, Route};
+use tidelog_client::admin::{Call, PagedCall, Route, v1};
 use tidelog_client::{Admin, Error, ErrorKind, Result};
 use tidelog_types::TopicId;
 
 pub use self::bucket::{ExpiredRecords, TopicCopy};
+pub use self::letters::DeadLetters;
 pub use self::load::{progress_of, unknown_partitions};
 pub use self::mirrors::{MirrorExt, MirrorTopic};
 pub use self::moves::{cancellation, move_to};
+pub use self::queues::{EntryPage, QueueEntry, dead_letters_to, queue_setting};
 pub use self::rules::{AclNames, AclResource, AclRule};
+pub use self::schemas::settings_of;
 pub use self::security::{NewCredential, Password, QuotaRate, secret_of};
 pub use self::transactions::each_partition;
 pub use self::vhosts::{ExchangesExt, VhostTools, arguments_of};
+
+/// Timeout for one broker, which may itself wait for a queue's new coordinator.
+const QUEUE_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The operators' calls of one [`Admin`].
 #[derive(Debug, Clone, Copy)]
@@ -45,6 +56,15 @@ impl Tools<'_> {
         self.0.call(Route::Any, request).await
     }
 
+    /// Gives each broker `attempt`, in place of the five seconds of a read.
+    async fn call_within<R: Call>(self, attempt: Duration, request: R) -> Result<R::Response> {
+        self.patient(attempt).call(Route::Any, request).await
+    }
+
+    fn patient(self, attempt: Duration) -> Admin {
+        self.0.clone().attempt_timeout(attempt)
+    }
+
     async fn list<R: PagedCall>(self, request: R) -> Result<R::Response> {
         self.0.call_pages(Route::Any, request).await
     }
@@ -63,6 +83,14 @@ pub fn non_empty<T: AsRef<str>>(text: T) -> Option<T> {
 /// Returns a topic's id as messages have it.
 pub fn id_bytes(id: TopicId) -> Bytes {
     Bytes::copy_from_slice(id.as_bytes())
+}
+
+/// Chooses a page. `token` is `None` for the first, and a size of 0 leaves it to the broker.
+pub fn page(size: u32, token: Option<&str>) -> v1::PageRequest {
+    v1::PageRequest {
+        size,
+        token: token.unwrap_or_default().to_owned(),
+    }
 }
 
 fn invalid(text: impl Into<String>) -> Error {

@@ -1,12 +1,16 @@
 //! Lists and aborts transactions.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use futures::future::try_join_all;
 use tidelog_client::Result;
 use tidelog_client::admin::{Route, v1};
 
 use super::Tools;
+
+/// Timeout for one broker, which may itself wait for a coordinator.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// Returns the topic and the number of each partition, in their order.
 pub fn each_partition(topics: &[v1::TopicPartitions]) -> impl Iterator<Item = (&str, u32)> {
@@ -19,15 +23,18 @@ pub fn each_partition(topics: &[v1::TopicPartitions]) -> impl Iterator<Item = (&
 impl Tools<'_> {
     /// Lists the ids that have a transaction open or ending. With `all`, it lists idle ones too.
     pub async fn list_transactions(self, all: bool) -> Result<Vec<v1::Transaction>> {
-        Ok(self
-            .list(v1::ListTransactionsRequest { all, page: None })
-            .await?
-            .transactions)
+        let (admin, request) = (
+            self.patient(ATTEMPT_TIMEOUT),
+            v1::ListTransactionsRequest { all, page: None },
+        );
+        Ok(admin.call_pages(Route::Any, request).await?.transactions)
     }
 
     pub async fn describe_transaction(self, id: &str) -> Result<v1::Transaction> {
         let transactional_id = id.to_owned();
-        let found = self.call(v1::TransactionRequest { transactional_id }).await?;
+        let found = self
+            .call_within(ATTEMPT_TIMEOUT, v1::TransactionRequest { transactional_id })
+            .await?;
         found.transaction.ok_or_else(|| super::malformed("transaction"))
     }
 

@@ -6,7 +6,7 @@ use tidelog_client::admin::v1::list_bindings_request::End;
 use tidelog_client::admin::{Exchanges, v1};
 use tidelog_client::{Arguments, ExchangeBinding, Result};
 
-use super::Tools;
+use super::{QUEUE_ATTEMPT_TIMEOUT, Tools};
 
 /// The most queues that a broker counts in one request.
 const MAX_NAMES: usize = 200;
@@ -50,7 +50,12 @@ impl VhostTools<'_> {
     pub async fn count_queues(self, names: &[String]) -> Result<Vec<v1::VhostQueue>> {
         let mut all = Vec::with_capacity(names.len());
         for some in names.chunks(MAX_NAMES) {
-            all.extend(self.tools.call(self.naming(some)).await?.queues);
+            all.extend(
+                self.tools
+                    .call_within(QUEUE_ATTEMPT_TIMEOUT, self.naming(some))
+                    .await?
+                    .queues,
+            );
         }
         Ok(all)
     }

@@ -3,19 +3,21 @@
 use std::collections::BTreeMap;
 
 use serde::Serialize;
-use tidelog_client::admin::{
-    DeadLetterRoute, QueueCounts, QueueDetails, QueueId, QueueOverview, QueueRates, QueueSummary,
-    RecordState, RecordStatus, TopicName,
+use tidelog_client::admin::QueueId;
+use tidelog_client::admin::v1::{
+    DeadLetterRoute, DescribeQueueResponse, Hindrance, QueueCounts, QueueRates, QueueSummary, RecordPosition,
+    RecordState,
 };
-use tidelog_client::queue::{Hindrance, QueueMessage, RecordPosition};
+use tidelog_client::queue::QueueMessage;
 
+use crate::admin::{QueueEntry, non_empty};
 use crate::record_output::ShownRecord;
 use crate::schemas::JsonParts;
 
 #[derive(Debug, Serialize)]
 pub struct ShownQueue<'a> {
     name: &'a str,
-    queue_id: QueueId,
+    queue_id: Option<QueueId>,
     topics: &'a [String],
     #[serde(flatten)]
     counts: ShownCounts,
@@ -89,7 +91,7 @@ pub struct ShownDescription<'a> {
     policy: Option<&'a str>,
     operator_policy: Option<&'a str>,
     /// For each config whose value comes from a policy, the name of that policy.
-    config_policies: &'a BTreeMap<String, String>,
+    config_policies: BTreeMap<&'a str, &'a str>,
 }
 
 #[derive(Debug, Serialize)]
@@ -176,7 +178,7 @@ pub fn state_name(state: RecordState) -> &'static str {
         RecordState::Deleted => "deleted",
         RecordState::BehindKey => "behind_key",
         RecordState::FilteredOut => "filtered_out",
-        _ => "unknown",
+        RecordState::Unspecified => "unknown",
     }
 }
 
@@ -195,34 +197,29 @@ impl From<QueueRates> for ShownRates {
     }
 }
 
-impl<'a> From<&'a QueueOverview> for ShownQueue<'a> {
-    fn from(queue: &'a QueueOverview) -> Self {
-        Self::new(&queue.summary, queue.rates, queue.has_own_topic)
-    }
-}
-
-impl<'a> ShownQueue<'a> {
-    fn new(queue: &'a QueueSummary, rates: Option<QueueRates>, has_own_topic: bool) -> Self {
+impl<'a> From<&'a QueueSummary> for ShownQueue<'a> {
+    fn from(queue: &'a QueueSummary) -> Self {
+        let totals = queue.totals.unwrap_or_default();
         Self {
             name: &queue.name,
-            queue_id: queue.queue_id,
+            queue_id: queue.id(),
             topics: &queue.topics,
             counts: queue.counts.into(),
             oldest_timestamp: queue.oldest_timestamp_ms,
             worker_count: queue.worker_count,
             hindrance: queue.hindrance.as_ref().map(Into::into),
-            dead_letter_topic: queue.dead_letter_topic.as_deref(),
+            dead_letter_topic: non_empty(&*queue.dead_letter_topic),
             dead_letters: queue.dead_letters,
             holds_retention: queue.holds_retention,
             totals: ShownTotals {
-                deliveries: queue.totals.deliveries,
-                accepted: queue.totals.accepted,
-                released: queue.totals.released,
-                rejected: queue.totals.rejected,
-                lost: queue.totals.lost,
+                deliveries: totals.deliveries,
+                accepted: totals.accepted,
+                released: totals.released,
+                rejected: totals.rejected,
+                lost: totals.lost,
             },
-            rates: rates.map(Into::into),
-            has_own_topic,
+            rates: queue.rates.map(Into::into),
+            has_own_topic: queue.has_own_topic,
         }
     }
 }
@@ -255,7 +252,7 @@ impl<'a> From<&'a DeadLetterRoute> for ShownRoute<'a> {
             worker_count: one.worker_count,
         });
         Self {
-            exchange: route.exchange.as_deref(),
+            exchange: non_empty(&*route.exchange),
             queues: queues.collect(),
             others: route.others,
         }
@@ -263,14 +260,17 @@ impl<'a> From<&'a DeadLetterRoute> for ShownRoute<'a> {
 }
 
 impl<'a> ShownDescription<'a> {
-    pub fn new(details: &'a QueueDetails) -> Self {
-        let queue = &details.description;
+    pub fn new(queue: &'a DescribeQueueResponse) -> Self {
+        let summary = queue.summary();
         let partitions = queue.partitions.iter().map(|partition| ShownPartition {
             topic: &partition.topic,
             partition: partition.partition,
             start: partition.start_offset,
             end: partition.high_watermark,
-            counts: queue.summary.counts.and(Some(partition.counts)).into(),
+            counts: summary
+                .counts
+                .and(Some(partition.counts.unwrap_or_default()))
+                .into(),
             hindrance: partition.hindrance.as_ref().map(Into::into),
         });
         let workers = queue.workers.iter().map(|worker| ShownWorker {
@@ -287,22 +287,26 @@ impl<'a> ShownDescription<'a> {
             some.map(|config| (config.name.as_str(), config.value.as_str()))
                 .collect()
         };
+        let governed = queue
+            .configs
+            .iter()
+            .filter_map(|one| Some((&*one.name, non_empty(&*one.policy)?)));
         Self {
-            queue: ShownQueue::new(&queue.summary, details.rates, details.has_own_topic),
-            owner: details.owner.as_deref(),
-            source_queues: &details.source_queues,
-            has_own_dead_letters: details.has_own_dead_letters,
-            has_access_policy: details.has_access_policy,
-            dropped: &details.dropped,
-            dead_lettered: details.dead_lettered,
-            dead_letter_route: details.dead_letter_route.as_ref().map(Into::into),
+            queue: summary.into(),
+            owner: non_empty(&*queue.owner),
+            source_queues: &queue.source_queues,
+            has_own_dead_letters: queue.has_own_dead_letters,
+            has_access_policy: queue.has_access_policy,
+            dropped: &queue.dropped,
+            dead_lettered: queue.dead_lettered,
+            dead_letter_route: queue.dead_letter_route.as_ref().map(Into::into),
             partitions: partitions.collect(),
             workers: workers.collect(),
             configs: configs(false),
             default_configs: configs(true),
-            policy: details.policy.as_deref(),
-            operator_policy: details.operator_policy.as_deref(),
-            config_policies: &details.config_policies,
+            policy: non_empty(&*summary.policy),
+            operator_policy: non_empty(&*summary.operator_policy),
+            config_policies: governed.collect(),
         }
     }
 }
@@ -320,15 +324,15 @@ impl<'a> ShownMessage<'a> {
 }
 
 impl<'a> ShownStatus<'a> {
-    pub fn new(status: &'a RecordStatus, json: &'a JsonParts) -> Self {
+    pub fn new(status: &'a QueueEntry, json: &'a JsonParts) -> Self {
         Self {
             position: (&status.position).into(),
-            state: state_name(status.state),
+            state: state_name(status.state()),
             deliveries: status.deliveries,
             first_delivery: status.first_delivery_ms,
             time: status.time_ms,
-            worker: status.worker.as_deref(),
-            reason: status.reason.as_deref(),
+            worker: non_empty(&*status.worker),
+            reason: non_empty(&*status.reason),
             dead_letter: status.dead_letter.as_ref().map(Into::into),
             record: status
                 .record
@@ -343,7 +347,7 @@ impl<'a> ShownStatus<'a> {
 impl<'a> From<&'a RecordPosition> for ShownPosition<'a> {
     fn from(position: &'a RecordPosition) -> Self {
         Self {
-            topic: position.topic.as_ref().map(TopicName::as_str),
+            topic: non_empty(&*position.topic),
             partition: position.partition,
             offset: position.offset,
         }

@@ -4,8 +4,8 @@ pub mod json;
 mod options;
 
 pub use options::QueueOptions;
-use tidelog_client::admin::PeekState;
-use tidelog_client::queue::{Hindrance, RecordPosition};
+use tidelog_client::admin::TopicName;
+use tidelog_client::admin::v1::{Hindrance, RecordPosition, RecordState};
 use tidelog_types::HindranceKind;
 
 use crate::FindingKind;
@@ -31,11 +31,11 @@ pub fn condition(hindrance: &Hindrance) -> (FindingKind, &'static str) {
 }
 
 /// Parses the state by which messages are selected.
-pub fn peek_state(text: &str) -> Result<PeekState, String> {
+pub fn peek_state(text: &str) -> Result<RecordState, String> {
     match text {
-        "available" | "waiting" => Ok(PeekState::Available),
-        "delayed" => Ok(PeekState::Delayed),
-        "acquired" => Ok(PeekState::Acquired),
+        "available" | "waiting" => Ok(RecordState::Available),
+        "delayed" => Ok(RecordState::Delayed),
+        "acquired" => Ok(RecordState::Acquired),
         "dead" => Err("dead messages have their own list; use `tidelog queue dead-letters`".to_owned()),
         _ => Err(format!(
             "{text:?} is not a valid state; use available, delayed or acquired"
@@ -50,7 +50,12 @@ pub fn record_position(text: &str) -> Result<RecordPosition, String> {
         Some(RecordPosition {
             offset: parts.next()?.parse().ok()?,
             partition: parts.next()?.parse().ok()?,
-            topic: parts.next().map(str::parse).transpose().ok()?,
+            topic: parts
+                .next()
+                .map(str::parse::<TopicName>)
+                .transpose()
+                .ok()?
+                .map_or_default(Into::into),
         })
     };
     parse().ok_or_else(|| {

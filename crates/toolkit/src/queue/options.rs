@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use tidelog_client::NewQueue;
-use tidelog_client::admin::QueueChange;
+use tidelog_client::admin::v1;
 use tidelog_types::setting::queue::{DEAD_LETTER_TOPIC, SETTINGS};
 
+use crate::admin::dead_letters_to;
 use crate::settings::{NONE, stored_value};
 use crate::units::without_unit;
 
@@ -30,19 +31,18 @@ impl QueueOptions {
     }
 
     /// Returns the change that sets these options, and resets the configs in `remove`.
-    pub fn change(&self, remove: &[String]) -> Result<QueueChange, String> {
+    pub fn change(&self, remove: &[String]) -> Result<v1::AlterQueueRequest, String> {
         let configs = self.to_configs()?;
         if let Some(name) = remove.iter().find(|name| configs.contains_key(*name)) {
             return Err(format!(
                 "config {name} cannot be both set and reset in one request; choose one"
             ));
         }
-        let change = remove.iter().fold(QueueChange::default(), QueueChange::remove);
-        let change = (configs.into_iter()).fold(change, |change, (name, value)| change.set(name, value));
-        Ok(self
-            .dead_letter_topic()
-            .into_iter()
-            .fold(change, QueueChange::dead_letters))
+        let mut change = self.dead_letter_topic().map_or_default(dead_letters_to);
+        // The topic's name stays as it was written.
+        change.set = configs.into_iter().chain(change.set).collect();
+        change.remove = remove.to_vec();
+        Ok(change)
     }
 
     /// Returns the topic that is created, with a queue of its name, if they are missing.

@@ -8,13 +8,15 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use serde_json::value::RawValue;
-use tidelog_client::admin::{KnownSchema, RecordPart, SchemaFrame, SchemaId, SchemaKey, SchemaName};
+use tidelog_client::admin::v1::get_schema_request::Key;
+use tidelog_client::admin::{RecordPart, SchemaFrame, SchemaId, SchemaKey};
 use tidelog_client::producer::EncodedRecord;
 use tidelog_client::{Admin, Result};
 use tidelog_schema::Schema;
 use tokio::runtime::Handle;
 
-use super::models::{ModelKey, Models};
+use super::models::{ModelKey, Models, key_of};
+use crate::admin::AdminExt as _;
 
 /// Time for which a broker's answer about a schema is believed.
 const ANSWER_LIFETIME: Duration = Duration::from_secs(10);
@@ -75,7 +77,7 @@ pub struct Decoder {
 #[derive(Default)]
 struct Answers {
     /// `None` for a schema that is unknown, hidden or unusable.
-    by_name: HashMap<SchemaName, (Instant, Option<ModelKey>)>,
+    by_name: HashMap<Key, (Instant, Option<ModelKey>)>,
     last_id: Option<(Instant, SchemaId)>,
 }
 
@@ -138,7 +140,7 @@ impl Decoder {
         }
     }
 
-    async fn look_up(&self, name: SchemaName) -> Result<Model> {
+    async fn look_up(&self, name: Key) -> Result<Model> {
         let decoder = self.clone();
         self.runtime
             .spawn(async move { decoder.ask(name).await })
@@ -154,10 +156,10 @@ impl Decoder {
     }
 
     /// Returns `None` if a broker must be asked.
-    fn remembered(&self, name: &SchemaName) -> Option<Model> {
+    fn remembered(&self, name: &Key) -> Option<Model> {
         let answers = self.answers.lock();
         let last_id = answers.last_id.filter(|(at, _)| at.elapsed() < ANSWER_LIFETIME);
-        if let SchemaName::Key(SchemaKey::Id(SchemaId(id))) = *name
+        if let Key::Id(id) = *name
             && (id == 0 || last_id.is_some_and(|(_, last)| id > last.0.saturating_add(ID_MARGIN)))
         {
             return Some(None);
@@ -173,14 +175,11 @@ impl Decoder {
         }
     }
 
-    async fn ask(&self, name: SchemaName) -> Result<Model> {
-        let found = match self.admin.known_schema(&name).await {
-            Ok(KnownSchema::Found(resolved)) => {
-                let name = (resolved.schema.id, resolved.schema.guid);
-                self.models.load(*resolved).await.ok().map(|model| (name, model))
-            }
-            Ok(KnownSchema::Unknown { last_id }) => {
-                if matches!(name, SchemaName::Key(_)) {
+    async fn ask(&self, name: Key) -> Result<Model> {
+        let found = match self.admin.tools().known_schema(name.clone().into()).await {
+            Ok(Ok(resolved)) => key_of(resolved.schema()).zip(self.models.load(resolved).await.ok()),
+            Ok(Err(last_id)) => {
+                if !matches!(name, Key::Subject(_)) {
                     self.answers.lock().last_id = Some((Instant::now(), last_id));
                 }
                 None
@@ -202,11 +201,15 @@ fn needed(
     record: &impl EncodedRecord,
     part: RecordPart,
     frame: &SchemaFrame<'_>,
-) -> impl Iterator<Item = SchemaName> {
+) -> impl Iterator<Item = Key> {
     // Many a 64-bit number would pass for a frame, so those need a topic with a schema.
     let topic = record
         .topic()
         .filter(|_| record.part(part).is_some_and(|bytes| bytes.len() == 8) && frame.payload().len() < 8);
-    let subject = topic.map(|topic| SchemaName::Latest(format!("{topic}-{}", part.name())));
-    subject.into_iter().chain([SchemaName::Key(frame.schema)])
+    let subject = topic.map(|topic| Key::Subject(format!("{topic}-{}", part.name())));
+    let own = match frame.schema {
+        SchemaKey::Id(id) => Key::Id(id.0),
+        SchemaKey::Guid(guid) => Key::Guid(guid.as_bytes().to_vec().into()),
+    };
+    subject.into_iter().chain([own])
 }

@@ -4,11 +4,12 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tidelog_client::admin::{KnownSchema, RecordPart, SchemaFrame, SchemaId, SchemaName, SchemaValidation};
+use tidelog_client::admin::{RecordPart, SchemaFrame, SchemaId, SchemaValidation, v1};
 use tidelog_client::{Admin, Result};
 use tidelog_schema::Schema;
 
 use super::models::Models;
+use crate::admin::AdminExt as _;
 
 /// Encodes the keys and values of one topic. The default knows no schema, and so changes nothing.
 #[derive(Debug, Default)]
@@ -90,19 +91,22 @@ impl Writer {
         message: Option<&str>,
     ) -> Result<Option<Self>> {
         // A producer may describe its topic, so a denial is about a reference, and a schema exists.
-        let KnownSchema::Found(resolved) = admin.known_schema(&SchemaName::Latest(subject.clone())).await?
+        let Ok(resolved) = admin
+            .tools()
+            .known_schema(v1::GetSchemaRequest::of_subject(&subject, None))
+            .await?
         else {
             return Ok(None);
         };
         Ok(Some(Self {
             name: format!(
                 "{subject} version {}",
-                resolved.version.map_or(0, |version| version.0)
+                resolved.version.as_ref().map_or(0, |one| one.version)
             ),
-            id: resolved.schema.id,
+            id: SchemaId(resolved.schema().id),
             message: message.map(str::to_owned),
-            is_bare: resolved.validation == SchemaValidation::Json,
-            model: models.load(*resolved).await,
+            is_bare: matches!(resolved.validation.parse(), Ok(SchemaValidation::Json)),
+            model: models.load(resolved).await,
         }))
     }
 

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use tidelog_client::admin::{RegisteredSchema, ResolvedSchema, SchemaGuid, SchemaId};
+use tidelog_client::admin::{SchemaGuid, SchemaId, v1};
 use tidelog_schema::{Schema, Source};
 
 /// Memory above which the cache is emptied, in bytes.
@@ -28,10 +28,12 @@ impl Models {
     }
 
     /// Returns a schema's model, or the reason why it has none.
-    pub(super) async fn load(&self, resolved: ResolvedSchema) -> Result<Arc<Schema>, String> {
-        let key = (resolved.schema.id, resolved.schema.guid);
-        if let Some(flaw) = resolved.schema.flaw {
-            return Err(flaw);
+    pub(super) async fn load(&self, resolved: v1::GetSchemaResponse) -> Result<Arc<Schema>, String> {
+        let Some((key, format)) = key_of(resolved.schema()).zip(resolved.schema().known_format()) else {
+            return Err("this version does not know its format".to_owned());
+        };
+        if let Some(flaw) = &resolved.schema().flaw {
+            return Err(flaw.clone());
         }
         if let Some(model) = self.get(key) {
             return Ok(model);
@@ -40,8 +42,10 @@ impl Models {
         let loading = tokio::task::spawn_blocking(move || {
             let _turn = turn;
             let references = resolved.references.iter();
-            let references: Vec<_> = references.map(|(name, one)| source(name, one)).collect();
-            Schema::load(resolved.schema.format, source("", &resolved.schema), &references)
+            let references: Vec<_> = references
+                .filter_map(|one| Some(source(&one.name, one.schema.as_ref()?)))
+                .collect();
+            Schema::load(format, source("", resolved.schema()), &references)
         });
         let model = loading.await.map_err(|error| error.to_string())?;
         let model = Arc::new(model.map_err(|error| error.to_string())?);
@@ -60,7 +64,11 @@ impl Models {
     }
 }
 
-fn source<'a>(name: &'a str, schema: &'a RegisteredSchema) -> Source<'a> {
+pub(super) fn key_of(schema: &v1::Schema) -> Option<ModelKey> {
+    Some((SchemaId(schema.id), schema.to_guid()?))
+}
+
+fn source<'a>(name: &'a str, schema: &'a v1::Schema) -> Source<'a> {
     Source {
         name,
         text: &schema.text,

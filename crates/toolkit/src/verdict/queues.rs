@@ -5,14 +5,15 @@ use std::collections::{BTreeMap, HashSet};
 
 use futures::StreamExt;
 use tidelog_client::Admin;
-use tidelog_client::admin::{BindingEnd, QueueDetails, QueueSummary};
-use tidelog_client::queue::Hindrance;
+use tidelog_client::admin::BindingEnd;
+use tidelog_client::admin::v1::{DescribeQueueResponse, Hindrance, QueueSummary};
 use tidelog_types::HindranceKind;
 use tidelog_types::advice::{Explanation, HasAdvice};
 use tidelog_types::setting::queue::{DEAD_LETTER_EXCHANGE, TIME_TO_LIVE_MS};
 
 use super::{HealthFinding, sentence};
 use crate::FindingKind;
+use crate::admin::{AdminExt as _, non_empty};
 use crate::units::rough_duration;
 
 /// The first feature level that has queues.
@@ -49,14 +50,17 @@ pub async fn findings(admin: &Admin, queues: &[QueueSummary]) -> Vec<HealthFindi
     let looks = overdue.enumerate().map(|(at, (queue, age_ms))| async move {
         let is_timer = at < MAX_LOOKS
             && admin
-                .queue_details(&queue.name)
+                .tools()
+                .describe_queue(&queue.name)
                 .await
                 .is_ok_and(|it| only_delays(&it));
         (!is_timer).then(|| long_hold(queue, age_ms))
     });
     found.extend(all(looks.collect()).await.into_iter().flatten());
     // A dead-letter queue needs no workers.
-    let letters = queues.iter().filter_map(|queue| queue.dead_letter_topic.as_ref());
+    let letters = queues
+        .iter()
+        .filter_map(|queue| non_empty(&queue.dead_letter_topic));
     let known: HashSet<_> = found
         .iter()
         .filter_map(|one| one.queue.as_ref())
@@ -82,7 +86,7 @@ pub async fn findings(admin: &Admin, queues: &[QueueSummary]) -> Vec<HealthFindi
 
 /// Reports a queue that only passes its messages on, if their timestamps lie in the future.
 async fn late_timer(admin: &Admin, queue: &QueueSummary, lead_ms: i64) -> Option<HealthFinding> {
-    only_delays(&admin.queue_details(&queue.name).await.ok()?).then_some(())?;
+    only_delays(&admin.tools().describe_queue(&queue.name).await.ok()?).then_some(())?;
     let (name, lead) = (&queue.name, rough_duration(lead_ms));
     let effect =
         format!("its oldest record's timestamp is {lead} ahead, so the record goes on that much later");
@@ -120,22 +124,21 @@ fn backlog_age_ms(queue: &QueueSummary, now_ms: i64) -> Option<i64> {
 }
 
 /// True if a queue passes its messages on after a time, and so needs no workers.
-fn only_delays(details: &QueueDetails) -> bool {
-    let queue = &details.description;
+fn only_delays(details: &DescribeQueueResponse) -> bool {
+    let summary = details.summary();
     // Older brokers show a timer only in its configs.
-    let has = |name| (queue.configs.iter()).any(|own| own.name == name && !own.value.is_empty());
-    queue.summary.worker_count == 0
-        && (details.is_timer || (has(DEAD_LETTER_EXCHANGE) && has(TIME_TO_LIVE_MS)))
+    let has = |name| (details.configs.iter()).any(|own| own.name == name && !own.value.is_empty());
+    summary.worker_count == 0 && (summary.is_timer || (has(DEAD_LETTER_EXCHANGE) && has(TIME_TO_LIVE_MS)))
 }
 
 /// Reports a queue that has finished no record in its last minutes, whether it has workers or not.
 async fn standstill(admin: &Admin, queue: &QueueSummary, now_ms: i64) -> Option<HealthFinding> {
-    let details = admin.queue_details(&queue.name).await.ok()?;
+    let details = admin.tools().describe_queue(&queue.name).await.ok()?;
     if only_delays(&details)
         || details
             .history
             .iter()
-            .chain(&details.rates)
+            .chain(&details.summary().rates)
             .any(|rates| rates.accepted > 0.0)
     {
         return None;
@@ -190,9 +193,9 @@ async fn retention_ms(admin: &Admin, topic: &str) -> Option<i64> {
 async fn oldest_ms(admin: &Admin, queue: &QueueSummary) -> Option<i64> {
     let mut times = Vec::from_iter(queue.oldest_timestamp_ms);
     if has_dead(queue)
-        && let Ok(page) = admin.list_dead_letters(&queue.name, None).await
+        && let Ok((page, _)) = admin.tools().dead_letters(&queue.name).page(None).await
     {
-        let in_place = page.dead_letters.iter().filter(|dead| dead.dead_letter.is_none());
+        let in_place = page.iter().filter(|dead| dead.dead_letter.is_none());
         times.extend(in_place.filter_map(|dead| Some(dead.record.as_ref()?.timestamp_ms)));
     }
     times.into_iter().min()

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use tidelog_client::admin::v1::HangingTransaction;
-use tidelog_client::admin::{ClusterDescription, QueueSummary};
+use tidelog_client::admin::ClusterDescription;
+use tidelog_client::admin::v1::{HangingTransaction, QueueSummary};
 use tidelog_client::{Admin, ErrorKind};
 use tidelog_types::Printable;
 
@@ -31,7 +31,7 @@ pub async fn findings(admin: &Admin, cluster: &ClusterDescription) -> Vec<Health
     };
     // The oldest transaction of a partition comes first, and is the one that readers wait for.
     hanging.dedup_by(|next, kept| (&next.topic, next.partition) == (&kept.topic, kept.partition));
-    let queues = admin.list_queues(None).await.unwrap_or_default();
+    let queues = admin.tools().list_queues(None).await.unwrap_or_default();
     let mut found: Vec<_> = hanging
         .iter()
         .take(MAX_NAMES)

@@ -12,6 +12,7 @@ use tidelog_client::Client;
 use tidelog_tests::cluster::{Cluster, READY};
 use tidelog_tests::scenario::in_sync;
 use tidelog_tests::{checkout, python, secure, wait};
+use tidelog_toolkit::admin::AdminExt as _;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::process::Command;
 use tokio::time::timeout;
@@ -114,7 +115,7 @@ async fn follow(
 
 async fn await_empty_queue(client: &Client) -> Result<()> {
     wait::until("an empty queue", TIMEOUT, async || {
-        let summary = client.admin().describe_queue(QUEUE).await?.summary;
+        let summary = client.admin().tools().queue_summary(QUEUE).await?;
         let counts = summary.counts.as_ref();
         let left = counts.map(|it| it.available + it.acquired + it.delayed + it.dead);
         ensure!(left == Some(0), "{summary:?}");

@@ -9,10 +9,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use futures::StreamExt as _;
-use tidelog_client::admin::{ConfigChange, QueueChange};
+use tidelog_client::admin::ConfigChange;
 use tidelog_client::{Admin, Client, NewQueue, NewTopic};
 use tidelog_tests::cluster::Cluster;
 use tidelog_tests::wait;
+use tidelog_toolkit::admin::{AdminExt as _, queue_setting};
 use tokio::time::sleep;
 
 use crate::process;
@@ -81,8 +82,8 @@ impl Step {
                 admin.alter_topic_configs(name, change).await?;
             }
             Self::AlterQueue => {
-                let change = QueueChange::default().set("share.delivery.count.limit", "7");
-                admin.alter_queue(name, change).await?;
+                let change = queue_setting("share.delivery.count.limit", "7");
+                admin.tools().alter_queue(name, change).await?;
             }
             Self::DeleteQueue => admin.delete_queue(name).await?,
             Self::DeleteTopic => {
@@ -219,7 +220,7 @@ async fn restart(cluster: &mut Cluster, program: Option<&Path>) -> Result<[Durat
     // These are enough to reach every coordinator.
     for name in (0..BATCH).map(resident) {
         wait::until("a queue to be served", TIMEOUT, async || {
-            let summary = admin.describe_queue(&name).await?.summary;
+            let summary = admin.tools().queue_summary(&name).await?;
             ensure!(summary.hindrance.is_none(), "{name} is held up");
             Ok(())
         })

@@ -16,13 +16,14 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use clap::Parser;
 use parking_lot::Mutex;
-use tidelog_client::admin::Redrive;
+use tidelog_client::admin::v1;
 use tidelog_client::{Client, NewQueue, NewTopic, Record};
 use tidelog_tests::cluster::{Broker, Cluster, READY};
 use tidelog_tests::ledger::Ledger;
 use tidelog_tests::migration::{self, MigrationReport};
 use tidelog_tests::scenario::{Member, RowHeader, Run, SharedLedger};
 use tidelog_tests::wait;
+use tidelog_toolkit::admin::AdminExt as _;
 
 use crate::bucket::Bucket;
 
@@ -232,7 +233,7 @@ async fn leave_dead_letter(run: &Run) -> Result<u64> {
     message.reject("not yet").await?;
     worker.close(TIMEOUT).await?;
     wait::until("a dead letter", READY, async || {
-        let queue = run.client.admin().describe_queue(EVENTS).await?.summary;
+        let queue = run.client.admin().tools().queue_summary(EVENTS).await?;
         ensure!(queue.counts.is_some_and(|counts| counts.dead == 0), "{queue:?}");
         Ok(offset)
     })
@@ -242,7 +243,9 @@ async fn leave_dead_letter(run: &Run) -> Result<u64> {
 async fn redrive(run: &Run, offset: u64) -> Result<()> {
     run.client
         .admin()
-        .redrive(EVENTS, &Redrive::default(), drop)
+        .tools()
+        .dead_letters(EVENTS)
+        .redrive(&v1::RedriveRequest::default(), |_| ())
         .await?;
     let worker = run.client.queue(EVENTS).build().await?;
     let message = tokio::time::timeout(TIMEOUT, worker.recv()).await??;
@@ -279,7 +282,7 @@ async fn work_off(run: &Run) -> Result<()> {
 }
 
 async fn require_empty_queue(client: &Client) -> Result<()> {
-    let counts = client.admin().describe_queue(QUEUE).await?.summary.counts;
+    let counts = client.admin().tools().queue_summary(QUEUE).await?.counts;
     let left = counts
         .as_ref()
         .map(|it| it.available + it.acquired + it.delayed + it.dead);

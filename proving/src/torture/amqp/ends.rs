@@ -13,6 +13,7 @@ use tidelog_tests::amqp::methods::{
 };
 use tidelog_tests::amqp::stored_bodies;
 use tidelog_tests::retry::TIMEOUT;
+use tidelog_toolkit::admin::AdminExt as _;
 use tokio::time::sleep;
 
 use super::{Load, PACE, WORK, tolerate};
@@ -176,8 +177,8 @@ impl Account {
                 };
                 client.send(verdict).await?;
             }
-            let queue = operator.admin().describe_queue(&self.queue()).await;
-            let counts = queue.ok().and_then(|queue| queue.summary.counts);
+            let queue = operator.admin().tools().describe_queue(&self.queue()).await;
+            let counts = queue.ok().and_then(|queue| queue.summary().counts);
             if counts.is_some_and(|counts| counts.available + counts.acquired + counts.delayed == 0) {
                 if self.newest_delivery == self.published {
                     return Ok(());
@@ -193,7 +194,7 @@ impl Account {
             client
                 .call_all([delete(&self.queue()), bind(LATE, DEAD, "")])
                 .await?;
-            let queue = operator.admin().describe_queue(&self.queue()).await;
+            let queue = operator.admin().tools().describe_queue(&self.queue()).await;
             if queue.is_err_and(|error| error.code() == Some(ErrorCode::GroupIdNotFound)) {
                 return Ok(());
             }

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use anyhow::{Result, ensure};
-use tidelog_client::admin::SchemaFilter;
+use tidelog_client::admin::v1;
 use tidelog_client::{Client, ConsumedRecord, OffsetAt};
 use tidelog_tests::retry::TIMEOUT;
+use tidelog_toolkit::admin::AdminExt as _;
 
 #[derive(Default)]
 pub(super) struct Contents {
@@ -28,15 +29,18 @@ pub(super) async fn read(client: &Client) -> Result<Contents> {
             );
         }
     }
-    for queue in admin.list_queue_names(None).await? {
-        for one in admin.describe_queue(&queue).await?.partitions {
+    for queue in admin.tools().list_queue_names(None).await? {
+        for one in admin.tools().describe_queue(&queue).await?.partitions {
             let name = format!("queue {queue} in {}-{}", one.topic, one.partition);
-            contents.add(name, &(one.counts.available, one.counts.dead));
+            contents.add(name, &one.counts.map(|counts| (counts.available, counts.dead)));
         }
     }
     contents.add(
         "the schemas".to_owned(),
-        &admin.list_schemas(&SchemaFilter::default()).await?,
+        &admin
+            .tools()
+            .list_schemas(&v1::ListSchemasRequest::default())
+            .await?,
     );
     Ok(contents)
 }

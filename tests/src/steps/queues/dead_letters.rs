@@ -2,9 +2,9 @@
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
-use tidelog_client::admin::QueueChange;
 use tidelog_client::queue::Outcome;
 use tidelog_client::{Client, Record};
+use tidelog_toolkit::admin::{AdminExt as _, dead_letters_to};
 
 use super::{HOUR, Queue, TIMEOUT};
 use crate::sqs::client::{SqsClient, arn};
@@ -14,8 +14,8 @@ impl Queue {
     /// Creates a queue whose dead letters go to `NAME-dead`.
     pub async fn with_letters(client: &Client, name: &'static str, configs: &[(&str, &str)]) -> Result<Self> {
         let queue = Self::create(client, name, configs).await?;
-        let change = QueueChange::default().dead_letters(format!("{name}-dead"));
-        queue.admin.alter_queue(name, change).await?;
+        let change = dead_letters_to(format!("{name}-dead"));
+        queue.admin.tools().alter_queue(name, change).await?;
         Ok(queue)
     }
 

@@ -19,6 +19,7 @@ use tidelog_tests::program::{Program, stderr};
 use tidelog_tests::steps::backup::{count, run, send};
 use tidelog_tests::steps::queues::{self, TIMEOUT, run_all};
 use tidelog_tests::wait;
+use tidelog_toolkit::admin::AdminExt as _;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_confirmed_message_vanishes() -> Result<()> {
@@ -95,7 +96,9 @@ async fn reject_one(client: &mut AmqpClient, queue: &str) -> Result<()> {
 async fn until_gone(cluster: &Cluster, queue: &str) -> Result<()> {
     let admin = queues::connect(cluster).await?.admin();
     wait::until("the queue's end", TIMEOUT, async || {
-        ensure!(admin.describe_queue(queue).await.is_err() && admin.describe_topic(queue).await.is_err());
+        ensure!(
+            admin.tools().describe_queue(queue).await.is_err() && admin.describe_topic(queue).await.is_err()
+        );
         Ok(())
     })
     .await
@@ -274,7 +277,9 @@ async fn missing_target(cluster: &Cluster) -> Result<()> {
         reject_one(&mut worker, queue).await?;
     }
     wait::until("the loss", TIMEOUT, async || {
-        ensure!(admin.queue_details("careless").await?.dropped == [("no_route".to_owned(), 1)].into());
+        ensure!(
+            admin.tools().describe_queue("careless").await?.dropped == [("no_route".to_owned(), 1)].into()
+        );
         Ok(())
     })
     .await?;

@@ -15,6 +15,7 @@ use tidelog_tests::cluster::{Cluster, READY};
 use tidelog_tests::scenario::in_sync;
 use tidelog_tests::steps::queues::{self, TIMEOUT};
 use tidelog_tests::{links, wait};
+use tidelog_toolkit::admin::AdminExt as _;
 
 /// Numbers of each publisher's messages, and of those that may be unconfirmed.
 const MESSAGES: usize = 1000;
@@ -240,9 +241,9 @@ pub(super) async fn restart(cluster: &mut Cluster) -> Result<()> {
     let summary = queues::connect(cluster)
         .await?
         .admin()
-        .describe_queue("lasting")
-        .await?
-        .summary;
+        .tools()
+        .queue_summary("lasting")
+        .await?;
     assert_eq!(
         summary.counts.map(|counts| (counts.available, counts.acquired)),
         Some((3, 0))

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use tidelog_amqp::Value;
 use tidelog_amqp::limits::MAX_BODY_BYTES;
-use tidelog_client::admin::{QueueChange, Redrive};
+use tidelog_client::admin::v1;
 use tidelog_client::{NewQueue, NewTopic};
 use tidelog_tests::amqp::client::{AmqpClient, Closure, Login};
 use tidelog_tests::amqp::methods::Flag::{Durable, Exclusive};
@@ -17,6 +17,7 @@ use tidelog_tests::cluster::Cluster;
 use tidelog_tests::disks::SlowDisks;
 use tidelog_tests::steps::queues::{self, TIMEOUT};
 use tidelog_tests::wait;
+use tidelog_toolkit::admin::{AdminExt as _, dead_letters_to, queue_setting};
 
 /// A new queue of the old name gets neither the bindings, the consumers nor the acks of the old.
 pub(super) async fn recreated_queue(cluster: &Cluster) -> Result<()> {
@@ -87,13 +88,14 @@ pub(super) async fn redrive(cluster: &Cluster) -> Result<()> {
     }
     admin.create_queue(NewQueue::new("audit", ["payment"])).await?;
     admin
-        .alter_queue("payment", QueueChange::default().dead_letters("payment-dead"))
+        .tools()
+        .alter_queue("payment", dead_letters_to("payment-dead"))
         .await?;
     worker.put("sales", "ada", "12.50").await?;
     let first = worker.take("payment").await?;
     worker.call(reject(first.tag)).await?;
     wait::until("the dead letter", TIMEOUT, async || {
-        let queue = admin.describe_queue("payment").await?.summary;
+        let queue = admin.tools().queue_summary("payment").await?;
         ensure!(
             queue.dead_letters == Some(1) && queue.counts.is_some_and(|counts| counts.dead == 0),
             "{queue:?}"
@@ -103,7 +105,12 @@ pub(super) async fn redrive(cluster: &Cluster) -> Result<()> {
     .await?;
 
     assert_eq!(
-        admin.redrive("payment", &Redrive::default(), drop).await?.changed,
+        admin
+            .tools()
+            .dead_letters("payment")
+            .redrive(&v1::RedriveRequest::default(), |_| ())
+            .await?
+            .changed,
         1
     );
     let again = worker.take("payment").await?;
@@ -215,8 +222,8 @@ pub(super) async fn circle_by_letter_topics(cluster: &Cluster) -> Result<()> {
         ])
         .await?;
     for (queue, next) in [("lap-1", "lap-2"), ("lap-2", "lap-3")] {
-        let change = QueueChange::default().set("errors.deadletterqueue.topic.name", next);
-        client.admin().alter_queue(queue, change).await?;
+        let change = queue_setting("errors.deadletterqueue.topic.name", next);
+        client.admin().tools().alter_queue(queue, change).await?;
     }
     sender.put("", "lap-1", "first").await?;
     let letter = witness.take("lap-3").await?;
@@ -239,9 +246,9 @@ pub(super) async fn oversized_letter(cluster: &Cluster) -> Result<()> {
         .call_all([declare("bulk", Durable), declare("scrap", Durable)])
         .await?;
     let large = "x".repeat(MAX_BODY_BYTES - 300);
-    let change = QueueChange::default().set("errors.deadletterqueue.exchange", "amq.default,key=scrap");
+    let change = queue_setting("errors.deadletterqueue.exchange", "amq.default,key=scrap");
     worker.put("", "bulk", &large).await?;
-    admin.alter_queue("bulk", change).await?;
+    admin.tools().alter_queue("bulk", change).await?;
     worker.put("", "bulk", "small").await?;
     for _ in 0..2 {
         let message = worker.take("bulk").await?;
@@ -249,7 +256,7 @@ pub(super) async fn oversized_letter(cluster: &Cluster) -> Result<()> {
     }
     ensure!(worker.take("scrap").await?.text() == "small");
     wait::until("the stuck letter", TIMEOUT, async || {
-        let queue = admin.describe_queue("bulk").await?.summary;
+        let queue = admin.tools().queue_summary("bulk").await?;
         let has_advice = queue
             .hindrance
             .as_ref()
@@ -261,11 +268,19 @@ pub(super) async fn oversized_letter(cluster: &Cluster) -> Result<()> {
         Ok(())
     })
     .await?;
-    let discard = Redrive {
+    let discard = v1::RedriveRequest {
         discard: true,
-        ..Redrive::default()
+        ..v1::RedriveRequest::default()
     };
-    assert_eq!(admin.redrive("bulk", &discard, drop).await?.changed, 1);
+    assert_eq!(
+        admin
+            .tools()
+            .dead_letters("bulk")
+            .redrive(&discard, |_| ())
+            .await?
+            .changed,
+        1
+    );
     assert_eq!(Closure::of(worker.put("", "bulk", &large).await)?.code, 406);
     Ok(())
 }
@@ -319,8 +334,8 @@ async fn altered_queue_drops_nothing_by_its_old_configs() -> Result<()> {
 
     disks.slow_down(&cluster.brokers()[0], Duration::from_millis(50))?;
     admin.delete_topic_at_once("wide").await?;
-    let change = QueueChange::default().set("errors.deadletterqueue.exchange", "amq.default,key=failed");
-    admin.alter_queue("jobs", change).await?;
+    let change = queue_setting("errors.deadletterqueue.exchange", "amq.default,key=failed");
+    admin.tools().alter_queue("jobs", change).await?;
     worker.call(reject(job.tag)).await?;
     assert_eq!(worker.take("failed").await?.text(), "job");
     Ok(())

@@ -1,11 +1,12 @@
 //! Workers and locks while brokers die.
 
 use anyhow::{Context, Result, ensure};
-use tidelog_client::admin::RecordState;
+use tidelog_client::admin::v1::RecordState;
 use tidelog_client::queue::Outcome;
 use tidelog_tests::cluster::{Cluster, READY};
 use tidelog_tests::steps::queues::{HOUR, Queue, TIMEOUT, connect, release, within};
 use tidelog_tests::wait;
+use tidelog_toolkit::admin::AdminExt as _;
 
 /// Each broker dies in turn. So does the queue's coordinator, therefore, and the broker of the
 /// worker's stream.
@@ -27,7 +28,7 @@ async fn streams_locks_and_counts_survive_each_broker() -> Result<()> {
         message.accept().await?;
         for offset in 0..2 {
             let status = queue.inspect(offset).await?;
-            assert_eq!((status.state, status.deliveries), (RecordState::Acquired, 1));
+            assert_eq!((status.state(), status.deliveries), (RecordState::Acquired, 1));
         }
         queue
             .acknowledge(&polled.receipt, Outcome::Renew { lock: Some(HOUR) })
@@ -78,7 +79,7 @@ async fn idle_queue_is_purged_after_its_topic_changed_leader() -> Result<()> {
     })
     .await?;
     wait::until("a purge", TIMEOUT, async || {
-        Ok(queue.admin.purge_queue("jobs").await?)
+        Ok(queue.admin.tools().purge_queue("jobs").await?)
     })
     .await?;
     queue.until_counts([0, 0, 0, 0]).await

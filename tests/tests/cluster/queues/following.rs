@@ -5,12 +5,13 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use futures::FutureExt;
 use serde_json::json;
-use tidelog_client::admin::{ConfigChange, NewPartitions, QueueChange};
+use tidelog_client::admin::{ConfigChange, NewPartitions, v1};
 use tidelog_client::{Client, ErrorCode, NewQueue, Record};
 use tidelog_tests::cluster::Cluster;
 use tidelog_tests::sqs::client::{SqsClient, url};
 use tidelog_tests::steps::queues::{HOUR, Queue, TIMEOUT, connect, run_all};
 use tidelog_tests::{sqs, wait};
+use tidelog_toolkit::admin::{AdminExt as _, queue_setting};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn queue_follows_its_log_and_its_settings() -> Result<()> {
@@ -72,6 +73,7 @@ async fn purge_behind_a_transaction(client: &Client) -> Result<()> {
     queue.send(&["behind"]).await?;
     let error = queue
         .admin
+        .tools()
         .purge_queue("purged")
         .await
         .err()
@@ -82,7 +84,7 @@ async fn purge_behind_a_transaction(client: &Client) -> Result<()> {
     );
     transaction.abort().await?;
     wait::until("the purge", TIMEOUT, async || {
-        Ok(queue.admin.purge_queue("purged").await?)
+        Ok(queue.admin.tools().purge_queue("purged").await?)
     })
     .await?;
     queue.send(&["new"]).await?;
@@ -114,16 +116,24 @@ async fn settings(client: &Client) -> Result<()> {
     let (delay, ttl) = ("share.delay.ms", "share.message.ttl.ms");
     let admin = Queue::create(client, "settings", &[(delay, "3000")]).await?.admin;
     admin
-        .alter_queue("settings", QueueChange::default().remove("share.retention.hold"))
+        .tools()
+        .alter_queue(
+            "settings",
+            v1::AlterQueueRequest {
+                remove: vec!["share.retention.hold".into()],
+                ..Default::default()
+            },
+        )
         .await?;
-    ensure!(admin.describe_queue("settings").await?.summary.holds_retention);
+    ensure!(admin.tools().queue_summary("settings").await?.holds_retention);
     let deadly = NewQueue::new("deadly", ["settings"])
         .config(delay, "3000")
         .config(ttl, "2000");
     for error in [
         admin.create_queue(deadly).await.err(),
         admin
-            .alter_queue("settings", QueueChange::default().set(ttl, "2000"))
+            .tools()
+            .alter_queue("settings", queue_setting(ttl, "2000"))
             .await
             .err(),
     ] {

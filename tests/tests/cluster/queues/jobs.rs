@@ -11,6 +11,7 @@ use tidelog_tests::program::{Program, refused, stderr};
 use tidelog_tests::sqs::client::{SqsClient, url};
 use tidelog_tests::steps::queues::{TIMEOUT, connect};
 use tidelog_tests::{secure, sqs, wait};
+use tidelog_toolkit::admin::AdminExt as _;
 
 fn words(line: &str) -> Vec<&str> {
     line.split(' ').collect()
@@ -72,7 +73,7 @@ async fn peek_and_free(tidelog: &Program, client: &Client) -> Result<()> {
         receipts.push(admin.receive("jobs", &options).await?.messages.remove(0).receipt);
     }
 
-    let before = admin.describe_queue("jobs").await?.summary;
+    let before = admin.tools().queue_summary("jobs").await?;
     let peek = |pointer| field(tidelog, "queue peek jobs", pointer);
     assert_eq!(peek("/state")?, ["delayed", "acquired", "acquired", "available"]);
     assert_eq!(peek("/deliveries")?, [0, 1, 1, 0]);
@@ -81,7 +82,7 @@ async fn peek_and_free(tidelog: &Program, client: &Client) -> Result<()> {
         ["stuck"]
     );
     shows(tidelog, "queue peek jobs", &["c\\u{1b}[2J"])?;
-    let after = admin.describe_queue("jobs").await?.summary;
+    let after = admin.tools().queue_summary("jobs").await?;
     assert_eq!((after.counts, after.totals), (before.counts, before.totals));
 
     assert_eq!(field(tidelog, "queue free-locks jobs other", "/freed")?, [0]);
@@ -289,25 +290,27 @@ async fn peeking_needs_rights_and_uses_the_quota() -> Result<()> {
 
     for rule in ["describe queue:jobs", "read topic:jobs"] {
         ensure!(
-            ada.peek("jobs", &[], None)
+            ada.tools()
+                .peek("jobs", &[], None)
                 .await
                 .is_err_and(|error| error.is_denied()),
             "without {rule}"
         );
         tidelog.ok(&words(&format!("acl add ada {rule}")))?;
     }
-    assert_eq!(ada.peek("jobs", &[], None).await?.messages.len(), 1);
+    assert_eq!(ada.tools().peek("jobs", &[], None).await?.0.len(), 1);
     ensure!(
-        ada.free_locks("jobs", "any")
+        ada.tools()
+            .free_locks("jobs", "any")
             .await
             .is_err_and(|error| error.is_denied())
     );
 
     // At this rate, one more peek is a debt that outlasts any request.
     tidelog.ok(&words("quota set ada --fetch 1"))?;
-    ada.peek("jobs", &[], None).await?;
+    ada.tools().peek("jobs", &[], None).await?;
     let hasty = ada.timeout(Duration::from_secs(1));
-    let error = hasty.peek("jobs", &[], None).await.unwrap_err();
+    let error = hasty.tools().peek("jobs", &[], None).await.unwrap_err();
     ensure!(
         matches!(
             error.kind(),
@@ -315,6 +318,6 @@ async fn peeking_needs_rights_and_uses_the_quota() -> Result<()> {
         ),
         "{error}"
     );
-    assert_eq!(operator.peek("jobs", &[], None).await?.messages.len(), 1);
+    assert_eq!(operator.tools().peek("jobs", &[], None).await?.0.len(), 1);
     Ok(())
 }

@@ -16,6 +16,7 @@ use tidelog_tests::cluster::{Cluster, READY};
 use tidelog_tests::program::Program;
 use tidelog_tests::steps::queues::{TIMEOUT, connect};
 use tidelog_tests::wait;
+use tidelog_toolkit::admin::AdminExt as _;
 use tokio::process::{Child, Command};
 
 const WORKERS: usize = 8;
@@ -79,7 +80,7 @@ async fn no_order_is_lost_or_charged_after_its_accept() -> Result<()> {
     producer.close(TIMEOUT).await?;
     // After a failover, the lock of a killed worker may last as long again.
     wait::until("an empty queue", 2 * TIMEOUT, async || {
-        let summary = admin.describe_queue("payment").await?.summary;
+        let summary = admin.tools().queue_summary("payment").await?;
         let is_empty = summary
             .counts
             .is_some_and(|it| it.available + it.acquired + it.delayed + it.dead == 0);
@@ -108,7 +109,7 @@ fn start_worker(program: &Program, journal: &Path) -> Result<Child> {
 
 async fn available(admin: &Admin) -> Result<u64> {
     wait::until("the queue's counts", TIMEOUT, async || {
-        let summary = admin.describe_queue("payment").await?.summary;
+        let summary = admin.tools().queue_summary("payment").await?;
         Ok(summary.counts.with_context(|| format!("{summary:?}"))?.available)
     })
     .await

@@ -2,12 +2,14 @@
 
 use anyhow::{Context, Result, ensure};
 use futures::future::try_join_all;
-use tidelog_client::admin::{QueueChange, RecordState, Redrive};
+use tidelog_client::admin::v1;
+use tidelog_client::admin::v1::RecordState;
 use tidelog_client::queue::{Outcome, ReceiveOptions};
 use tidelog_client::{Client, NewQueue, NewTopic, Record};
 use tidelog_tests::cluster::Cluster;
 use tidelog_tests::steps::queues::{HOUR, Queue, TIMEOUT, connect};
 use tidelog_tests::wait;
+use tidelog_toolkit::admin::{AdminExt as _, dead_letters_to, queue_setting};
 
 const SUBJECTS: &str = "share.filter.subjects";
 const SUBJECT: &str = "tidelog.subject";
@@ -44,7 +46,7 @@ async fn values(client: &Client, queue: &str, count: usize) -> Result<Vec<String
                 message.record.value.unwrap_or_default().into(),
             )?);
         }
-        let counts = client.admin().describe_queue(queue).await?.summary.counts;
+        let counts = client.admin().tools().queue_summary(queue).await?.counts;
         ensure!(
             values.len() >= count && counts.is_some_and(|it| it.available == 0),
             "{values:?}"
@@ -117,12 +119,13 @@ async fn changed_filter(client: &Client) -> Result<()> {
         }
         queue
             .admin
-            .alter_queue(queue.name, QueueChange::default().set(SUBJECTS, "new"))
+            .tools()
+            .alter_queue(queue.name, queue_setting(SUBJECTS, "new"))
             .await?;
     }
     open.abort().await?;
     assert_eq!(values(client, queue.name, 2).await?, ["new 2", "old 1"]);
-    assert_eq!(queue.inspect(3).await?.state, RecordState::FilteredOut);
+    assert_eq!(queue.inspect(3).await?.state(), RecordState::FilteredOut);
     Ok(())
 }
 
@@ -130,9 +133,10 @@ async fn changed_filter(client: &Client) -> Result<()> {
 async fn filtered_dead_letters(client: &Client) -> Result<()> {
     let queue = Queue::create(client, "picky", &[]).await?;
     let (admin, letters) = (&queue.admin, "picky-dead");
-    let filter = |subjects| QueueChange::default().set(SUBJECTS, subjects);
+    let filter = |subjects| queue_setting(SUBJECTS, subjects);
     admin
-        .alter_queue(queue.name, QueueChange::default().dead_letters(letters))
+        .tools()
+        .alter_queue(queue.name, dead_letters_to(letters))
         .await?;
     queue.send(&["copied", "stuck"]).await?;
     let (first, second) = (queue.next(HOUR).await?, queue.next(HOUR).await?);
@@ -141,35 +145,39 @@ async fn filtered_dead_letters(client: &Client) -> Result<()> {
     };
     queue.acknowledge(&first.receipt, reject()).await?;
     wait::until("the copy", TIMEOUT, async || {
-        let counts = admin.describe_queue(letters).await?.summary.counts;
+        let counts = admin.tools().queue_summary(letters).await?.counts;
         ensure!(counts.is_some_and(|counts| counts.available == 1), "{counts:?}");
         Ok(())
     })
     .await?;
-    admin.alter_queue(letters, filter("other")).await?;
+    admin.tools().alter_queue(letters, filter("other")).await?;
     queue.acknowledge(&second.receipt, reject()).await?;
     wait::until("the hindrance", TIMEOUT, async || {
-        let found = format!("{:?}", admin.describe_queue(queue.name).await?.summary.hindrance);
+        let found = format!("{:?}", admin.tools().queue_summary(queue.name).await?.hindrance);
         ensure!(found.contains("filter"), "{found}");
         Ok(())
     })
     .await?;
 
-    admin.alter_queue(queue.name, filter("other")).await?;
-    admin.purge_queue(queue.name).await?;
-    let redrive = Redrive {
+    admin.tools().alter_queue(queue.name, filter("other")).await?;
+    admin.tools().purge_queue(queue.name).await?;
+    let redrive = v1::RedriveRequest {
         republish: true,
-        ..Redrive::default()
+        ..v1::RedriveRequest::default()
     };
-    let counts = admin.redrive(queue.name, &redrive, |_| {}).await?;
+    let counts = admin
+        .tools()
+        .dead_letters(queue.name)
+        .redrive(&redrive, |_| {})
+        .await?;
     assert_eq!((counts.changed, counts.gone), (0, 1));
     Ok(())
 }
 
 async fn order_per_key(client: &Client) -> Result<()> {
     let queue = Queue::create(client, "ordered", &[("share.order", "key")]).await?;
-    let change = QueueChange::default().dead_letters("ordered-dead");
-    queue.admin.alter_queue(queue.name, change).await?;
+    let change = dead_letters_to("ordered-dead");
+    queue.admin.tools().alter_queue(queue.name, change).await?;
     for key in ["ada", "ada", "bob"] {
         queue
             .producer
@@ -180,7 +188,7 @@ async fn order_per_key(client: &Client) -> Result<()> {
     assert_eq!((first.record.offset, other.record.offset), (0, 2));
     let waiting = queue.inspect(1).await?;
     assert_eq!(
-        (waiting.state, waiting.waits_for),
+        (waiting.state(), waiting.waits_for),
         (RecordState::BehindKey, Some(0))
     );
     queue
@@ -196,7 +204,9 @@ async fn order_per_key(client: &Client) -> Result<()> {
     wait::until("the redrive", TIMEOUT, async || {
         queue
             .admin
-            .redrive(queue.name, &Redrive::default(), |_| {})
+            .tools()
+            .dead_letters(queue.name)
+            .redrive(&v1::RedriveRequest::default(), |_| {})
             .await?;
         let redriven = queue.inspect(0).await?;
         ensure!(
@@ -221,7 +231,7 @@ async fn overtaking(client: &Client) -> Result<()> {
         .send(record().header("tidelog.priority", "1"))
         .await?;
     wait::until("the scan", TIMEOUT, async || {
-        ensure!(queue.inspect(FLOOD + 1).await?.state == RecordState::Available);
+        ensure!(queue.inspect(FLOOD + 1).await?.state() == RecordState::Available);
         Ok(())
     })
     .await?;

@@ -8,6 +8,7 @@ use tidelog_tests::cluster::http_get;
 use tidelog_tests::program::{Program, refused};
 use tidelog_tests::steps::transactions::{TIMEOUT, becomes, code, instance, record, run, start, words};
 use tidelog_tests::wait;
+use tidelog_toolkit::admin::AdminExt as _;
 
 fn values(page: &Value) -> Vec<&str> {
     let records = page["records"].as_array().into_iter().flatten();
@@ -116,7 +117,7 @@ async fn queue_neither_counts_nor_purges_an_open_transaction() -> Result<()> {
     let mut open = writer.begin().await?;
     open.send(record("orders", "a")).await?;
     wait::until("the queue to name the transaction", TIMEOUT, async || {
-        let queue = admin.describe_queue("jobs").await?.summary;
+        let queue = admin.tools().queue_summary("jobs").await?;
         let kind = queue.hindrance.as_ref().map(|why| why.kind.as_str());
         ensure!(
             kind == Some("open_transaction") && queue.counts.is_some_and(|counts| counts.available == 0),
@@ -125,7 +126,7 @@ async fn queue_neither_counts_nor_purges_an_open_transaction() -> Result<()> {
         Ok(())
     })
     .await?;
-    assert_eq!(admin.purge_queue("jobs").await?, 0);
+    assert_eq!(admin.tools().purge_queue("jobs").await?, 0);
     open.commit().await?;
     let message = tokio::time::timeout(TIMEOUT, worker.recv()).await??;
     assert_eq!(message.value.as_deref(), Some(&b"a"[..]));

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use tidelog_client::admin::{ClusterDescription, UnavailablePartition};
 use tidelog_client::{Admin, ErrorKind};
 use tidelog_toolkit::FindingKind;
+use tidelog_toolkit::admin::AdminExt as _;
 use tidelog_toolkit::units::duration;
 use tidelog_toolkit::verdict::{Severity, findings, replacement};
 use tidelog_toolkit::verdict::{bucket, groups, listeners, queues, transactions, unavailable};
@@ -199,7 +200,7 @@ async fn report_queues(admin: &Admin) {
     for text in queues::stopped_bindings(admin).await {
         crate::report!("tidelog: warning: {text}");
     }
-    match admin.list_queues(None).await {
+    match admin.tools().list_queues(None).await {
         Ok(all) => {
             for finding in queues::findings(admin, &all).await {
                 crate::report!("tidelog: warning: {}", finding.brief);

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use anyhow::Result;
 use clap::Args;
 use serde::Serialize;
+use tidelog_toolkit::admin::AdminExt as _;
 
 use super::name::QueueName;
 use super::options::OptionFlags;
@@ -50,7 +51,7 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
     }
     let change = options.change(&flags.delete_config).map_err(Failure::usage)?;
     let admin = flags.connect.admin().await?;
-    for_queue(&admin, name, admin.alter_queue(name, change).await).await?;
+    for_queue(&admin, name, admin.tools().alter_queue(name, change).await).await?;
     let shown = AlterOutput {
         name,
         altered: true,

@@ -1,10 +1,10 @@
 //! The tables and cells that several commands show.
 
 use jiff::Timestamp;
-use tidelog_client::admin::{QueueCounts, QueueRates, QueueSummary};
+use tidelog_client::admin::v1::{QueueCounts, QueueRates, QueueSummary};
 use tidelog_toolkit::units::rough_duration;
 
-use crate::output::{Columns, or_dash};
+use crate::output::{Columns, or_dash, unless_empty};
 
 /// Maximum number of bytes of a key or value in a table, unless it is wide.
 const EXCERPT_BYTES: usize = 60;
@@ -64,9 +64,9 @@ pub(super) fn summaries(
             queue.worker_count.to_string(),
         ]);
         if wide {
-            let totals = queue.totals;
+            let totals = queue.totals.unwrap_or_default();
             row.extend([
-                or_dash(queue.dead_letter_topic.as_ref()),
+                unless_empty(&queue.dead_letter_topic),
                 queue.holds_retention.to_string(),
             ]);
             let totals = [

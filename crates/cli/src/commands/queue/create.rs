@@ -3,8 +3,10 @@
 use anyhow::Result;
 use clap::Args;
 use serde::Serialize;
-use tidelog_client::admin::{QueueDetails, QueueId};
+use tidelog_client::admin::QueueId;
+use tidelog_client::admin::v1::DescribeQueueResponse;
 use tidelog_client::{Admin, ErrorCode};
+use tidelog_toolkit::admin::AdminExt as _;
 use tidelog_types::HindranceKind;
 use tidelog_types::setting::queue::START;
 
@@ -42,7 +44,7 @@ pub(crate) struct Flags {
 #[derive(Debug, Serialize)]
 struct CreateOutput<'a> {
     name: &'a str,
-    queue_id: QueueId,
+    queue_id: Option<QueueId>,
     /// False if the queue existed already.
     created: bool,
 }
@@ -56,14 +58,13 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
     let queue = options.new_queue(name, &flags.topic).map_err(Failure::usage)?;
     let admin = flags.connect.admin().await?;
     let (queue_id, created) = match admin.create_queue(queue).await {
-        Ok(id) => (id, true),
+        Ok(id) => (Some(id), true),
         Err(error) => (existing(&admin, flags, error).await?, false),
     };
     // The cluster starts a queue on a topic of dead letters at its beginning.
-    let details = admin.queue_details(name).await.ok();
-    let has_start = |queue: &QueueDetails| {
+    let details = admin.tools().describe_queue(name).await.ok();
+    let has_start = |queue: &DescribeQueueResponse| {
         queue
-            .description
             .configs
             .iter()
             .any(|one| one.name == START && !one.is_default)
@@ -72,7 +73,7 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
     let (topics, has_own_topic) = match flags.topic.as_slice() {
         [] => (
             format!("topic {name}"),
-            details.is_some_and(|queue| queue.has_own_topic),
+            details.is_some_and(|queue| queue.summary().has_own_topic),
         ),
         topics => (several("topic", topics), false),
     };
@@ -93,13 +94,13 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
 }
 
 /// Returns the id of the queue that is in the way, if `--if-not-exists` allows for it.
-async fn existing(admin: &Admin, flags: &Flags, error: tidelog_client::Error) -> Result<QueueId> {
+async fn existing(admin: &Admin, flags: &Flags, error: tidelog_client::Error) -> Result<Option<QueueId>> {
     // A consumer group of the name causes the same error.
     if flags.if_not_exists
         && error.code() == Some(ErrorCode::DuplicateResource)
-        && let Ok(queue) = admin.describe_queue(&flags.vhost.queue(&flags.name)).await
+        && let Ok(queue) = admin.tools().queue_summary(&flags.vhost.queue(&flags.name)).await
     {
-        let own = &queue.summary.topics;
+        let own = &queue.topics;
         if let Some(topic) = flags.topic.iter().find(|topic| !own.contains(topic)) {
             anyhow::bail!(
                 "queue {} exists already, but does not read topic {topic}; see `tidelog queue describe`, \
@@ -108,13 +109,13 @@ async fn existing(admin: &Admin, flags: &Flags, error: tidelog_client::Error) ->
             );
         }
         let lost = queue
-            .summary
             .hindrance
+            .as_ref()
             .filter(|why| why.kind == HindranceKind::TopicDeleted.name());
         if let Some(why) = lost {
             anyhow::bail!("queue {} exists already, but gets no records: {why}", flags.name);
         }
-        return Ok(queue.summary.queue_id);
+        return Ok(queue.id());
     }
     Err(match flags.topic.as_slice() {
         [topic] if error.message().contains(topic) => suggest::topic_error(admin, topic, error).await,

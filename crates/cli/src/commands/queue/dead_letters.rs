@@ -4,17 +4,18 @@ use anyhow::Result;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use tidelog_client::Admin;
+use tidelog_toolkit::admin::AdminExt as _;
 
 use super::listing::{Column, ListFlags};
 use super::parking::FromFlag;
 use crate::args::ConnectFlags;
 use crate::commands::confirm::several;
-use crate::output::{moment, or_dash};
+use crate::output::{moment, or_dash, unless_empty};
 
 const COLUMNS: [Column; 5] = [
     ("RECORD", |it| it.position.to_string()),
     ("DELIVERIES", |it| it.deliveries.to_string()),
-    ("REASON", |it| or_dash(it.reason.as_ref())),
+    ("REASON", |it| unless_empty(&it.reason)),
     ("COPY", |it| or_dash(it.dead_letter.as_ref())),
     ("DIED", |it| or_dash(it.time_ms.map(moment))),
 ];
@@ -40,13 +41,15 @@ pub(crate) struct Flags {
 pub(super) async fn run(flags: &Flags) -> Result<()> {
     let (admin, name) = (flags.connect.admin().await?, &flags.list.queue);
     let place = flags.from.place(&admin, name, |_| true).await;
-    let letters = admin.dead_letters(name).parked_in(place.parking.as_deref());
+    let letters = admin
+        .tools()
+        .dead_letters(name)
+        .parked_in(place.parking.as_deref());
     let page = async |token: Option<String>| {
-        let page = letters
+        letters
             .with_reason(flags.reason.as_deref())
             .page(token.as_deref())
-            .await;
-        page.map(|page| (page.dead_letters, page.next_token))
+            .await
     };
     let columns: &[Column] = if place.parking.is_some() {
         &PARKED_COLUMNS
@@ -62,7 +65,7 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
 
 /// Explains an empty result if the queue holds the dead letters of others.
 async fn point_to_source(admin: &Admin, name: &str) {
-    if let Ok(queue) = admin.queue_details(name).await
+    if let Ok(queue) = admin.tools().describe_queue(name).await
         && !queue.source_queues.is_empty()
     {
         crate::report!(

@@ -3,6 +3,7 @@
 use anyhow::Result;
 use clap::Args;
 use tidelog_client::Admin;
+use tidelog_toolkit::admin::{AdminExt as _, non_empty};
 
 use super::name::VhostFlag;
 use crate::commands::delete::DeleteFlags;
@@ -59,9 +60,9 @@ async fn owners_last(flags: &Flags) -> Result<Vec<String>> {
     }
     let (admin, mut ranked) = (flags.delete.connect.admin().await?, Vec::new());
     for queue in &flags.names() {
-        let details = admin.queue_details(queue).await.ok();
+        let details = admin.tools().describe_queue(queue).await.ok();
         ranked.push((
-            details.map(|it| (it.has_own_topic, it.has_own_dead_letters)),
+            details.map(|it| (it.summary().has_own_topic, it.has_own_dead_letters)),
             queue.clone(),
         ));
     }
@@ -70,16 +71,19 @@ async fn owners_last(flags: &Flags) -> Result<Vec<String>> {
 }
 
 async fn delete(admin: &Admin, queue: &str) -> Result<Option<Undo>> {
-    let details = admin.clone().timeout(LOOKUP_TIMEOUT).queue_details(queue).await;
+    let details = admin
+        .clone()
+        .timeout(LOOKUP_TIMEOUT)
+        .tools()
+        .queue_summary(queue)
+        .await;
     for_queue(admin, queue, admin.delete_queue(queue).await).await?;
-    let counts = details
-        .as_ref()
-        .ok()
-        .and_then(|it| it.description.summary.counts.as_ref());
+    let counts = details.as_ref().ok().and_then(|it| it.counts.as_ref());
     if counts.is_some_and(|counts| counts.dead > 0)
         && admin
             .clone()
             .timeout(LOOKUP_TIMEOUT)
+            .tools()
             .describe_queue(queue)
             .await
             .is_ok()
@@ -89,7 +93,7 @@ async fn delete(admin: &Admin, queue: &str) -> Result<Option<Undo>> {
         );
     } else if let Ok(details) = details
         && details.has_own_topic
-        && let [topic] = details.description.summary.topics.as_slice()
+        && let [topic] = details.topics.as_slice()
     {
         report!(
             "tidelog: without --with-topic, the messages stay stored; `tidelog topic delete {topic}` deletes them"
@@ -99,9 +103,14 @@ async fn delete(admin: &Admin, queue: &str) -> Result<Option<Undo>> {
 }
 
 async fn delete_with_topic(admin: &Admin, queue: &str) -> Result<Option<Undo>> {
-    let before = admin.clone().timeout(LOOKUP_TIMEOUT).describe_queue(queue).await;
-    let deletion = for_queue(admin, queue, admin.delete_queue_with_own(queue).await).await?;
-    if let Some(letters) = &deletion.deleted_dead_letter_queue {
+    let before = admin
+        .clone()
+        .timeout(LOOKUP_TIMEOUT)
+        .tools()
+        .queue_summary(queue)
+        .await;
+    let deletion = for_queue(admin, queue, admin.tools().delete_queue_with_own(queue).await).await?;
+    if let Some(letters) = non_empty(&deletion.deleted_dead_letter_queue) {
         report!("queue {letters} deleted");
     }
     for topic in &deletion.deleted_topics {
@@ -114,7 +123,7 @@ async fn delete_with_topic(admin: &Admin, queue: &str) -> Result<Option<Undo>> {
         );
     }
     if deletion.deleted_topics.is_empty() && deletion.kept_topics.is_empty() {
-        let topics = before.map_or_default(|it| it.summary.topics);
+        let topics = before.map_or_default(|it| it.topics);
         if topics.is_empty() {
             report!(
                 "tidelog: warning: no topic was deleted with queue \"{queue}\"; use `tidelog topic delete`"

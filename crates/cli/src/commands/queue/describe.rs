@@ -4,8 +4,10 @@ use anyhow::Result;
 use clap::Args;
 use serde::Serialize;
 use serde_json::Value;
-use tidelog_client::admin::{BindingEnd, QueueConfig, QueueDescription, QueueDetails, QueueUse};
+use tidelog_client::admin::v1::{DescribeQueueResponse, QueueConfig};
+use tidelog_client::admin::{BindingEnd, QueueUse};
 use tidelog_client::{Admin, ErrorKind, ExchangeBinding};
+use tidelog_toolkit::admin::{AdminExt as _, non_empty};
 use tidelog_toolkit::exchanges::{binding_json, queue_use_json};
 use tidelog_toolkit::queue::json::ShownDescription;
 use tidelog_toolkit::settings::shown_value;
@@ -45,34 +47,39 @@ struct ShownDetails<'a> {
 /// Runs the command.
 pub(super) async fn run(flags: &Flags) -> Result<()> {
     let admin = flags.connect.admin().await?;
-    let details = for_queue(&admin, &flags.queue, admin.queue_details(&flags.queue).await).await?;
-    let queue = &details.description;
+    let queue = &for_queue(
+        &admin,
+        &flags.queue,
+        admin.tools().describe_queue(&flags.queue).await,
+    )
+    .await?;
+    let summary = queue.summary();
     let (queue_use, bindings) = routing(&admin, &flags.queue).await;
     let shown = ShownDetails {
-        description: ShownDescription::new(&details),
+        description: ShownDescription::new(queue),
         queue_use: queue_use_json(&queue_use),
         bindings: bindings.iter().map(binding_json).collect(),
     };
     output::show_all(flags.output.output, &shown, |wide| {
         let mut rates = Columns::new(&cells::RATES);
-        rates.row(cells::rates(details.rates));
+        rates.row(cells::rates(summary.rates));
         let mut tables = vec![
-            cells::summaries(&[(&queue.summary, None)], &[], wide),
-            head(&details),
+            cells::summaries(&[(summary, None)], &[], wide),
+            head(queue),
             rates,
         ];
-        tables.extend(details.dead_letter_route.as_ref().map(parking::table));
-        tables.extend((!details.dropped.is_empty()).then(|| drops(&details)));
+        tables.extend(queue.dead_letter_route.as_ref().map(parking::table));
+        tables.extend((!queue.dropped.is_empty()).then(|| drops(queue)));
         // A single partition would repeat the summary.
         tables.extend((wide || queue.partitions.len() > 1).then(|| partitions(queue)));
         tables.extend((!queue.workers.is_empty()).then(|| workers(queue)));
         tables.extend(exchange::tables::queue_use(&queue_use));
         tables.extend((!bindings.is_empty()).then(|| exchange::tables::bindings(&bindings, wide)));
-        tables.extend((!queue.configs.is_empty()).then(|| settings(&details, &queue_use, wide)));
+        tables.extend((!queue.configs.is_empty()).then(|| settings(queue, &queue_use, wide)));
         tables
     })?;
-    cells::report_hindrance(&queue.summary);
-    if details.has_access_policy {
+    cells::report_hindrance(summary);
+    if queue.has_access_policy {
         exchange::tables::report_access_policy("queue");
     }
     Ok(())
@@ -91,9 +98,9 @@ async fn routing(admin: &Admin, queue: &str) -> (QueueUse, Vec<ExchangeBinding>)
 }
 
 /// Returns the rules by which the queue chooses records, and gives up on them.
-fn head(details: &QueueDetails) -> Columns {
-    let queue = &details.description;
-    let config = |name: &str| queue.configs.iter().find(|config| config.name == name);
+fn head(details: &DescribeQueueResponse) -> Columns {
+    let summary = details.summary();
+    let config = |name: &str| details.configs.iter().find(|config| config.name == name);
     let value = |name: &str| or_dash(config(name).and_then(as_flag).map(|(_, value)| value));
     let filter = config(SUBJECTS).zip(config(HEADERS)).map(|(subjects, headers)| {
         match (subjects.value.as_str(), headers.value.as_str()) {
@@ -107,23 +114,13 @@ fn head(details: &QueueDetails) -> Columns {
         ("ORDER", value(ORDER)),
         ("ATTEMPTS", value(DELIVERY_LIMIT)),
     ];
-    cells.extend(
-        queue
-            .summary
-            .dead_letter_topic
-            .clone()
-            .map(|topic| ("DEAD-LETTERS", topic)),
-    );
+    let cell = |name, text: &String| Some((name, non_empty(text)?.clone()));
+    cells.extend(cell("DEAD-LETTERS", &summary.dead_letter_topic));
     let exchange = config(DEAD_LETTER_EXCHANGE).filter(|config| !config.value.is_empty());
     cells.extend(exchange.map(|config| ("DEAD-LETTER-EXCHANGE", config.value.clone())));
-    cells.extend(details.policy.clone().map(|name| ("POLICY", name)));
-    cells.extend(
-        details
-            .operator_policy
-            .clone()
-            .map(|name| ("OPERATOR-POLICY", name)),
-    );
-    cells.extend(details.owner.clone().map(|owner| ("OWNER", owner)));
+    cells.extend(cell("POLICY", &summary.policy));
+    cells.extend(cell("OPERATOR-POLICY", &summary.operator_policy));
+    cells.extend(cell("OWNER", &details.owner));
     if !details.source_queues.is_empty() {
         cells.push(("HOLDS-DEAD-LETTERS-OF", details.source_queues.join(",")));
     }
@@ -133,7 +130,7 @@ fn head(details: &QueueDetails) -> Columns {
     columns
 }
 
-fn partitions(queue: &QueueDescription) -> Columns {
+fn partitions(queue: &DescribeQueueResponse) -> Columns {
     let is_held_up = queue
         .partitions
         .iter()
@@ -157,7 +154,12 @@ fn partitions(queue: &QueueDescription) -> Columns {
             or_dash(partition.start_offset),
             or_dash(partition.high_watermark),
         ];
-        row.extend(cells::counts(queue.summary.counts.and(Some(partition.counts))));
+        row.extend(cells::counts(
+            queue
+                .summary()
+                .counts
+                .and(Some(partition.counts.unwrap_or_default())),
+        ));
         let kind = partition.hindrance.as_ref().map(|hindrance| &hindrance.kind);
         row.extend(is_held_up.then(|| or_dash(kind)));
         columns.row(row);
@@ -165,7 +167,7 @@ fn partitions(queue: &QueueDescription) -> Columns {
     columns
 }
 
-fn drops(details: &QueueDetails) -> Columns {
+fn drops(details: &DescribeQueueResponse) -> Columns {
     let mut columns = Columns::new(&["REASON", "DROPPED"]);
     for (reason, records) in &details.dropped {
         columns.row([reason.clone(), records.to_string()]);
@@ -173,7 +175,7 @@ fn drops(details: &QueueDetails) -> Columns {
     columns
 }
 
-fn workers(queue: &QueueDescription) -> Columns {
+fn workers(queue: &DescribeQueueResponse) -> Columns {
     let mut columns = Columns::new(&["WORKER", "SESSIONS", "ACQUIRED", "STATE"]);
     for worker in &queue.workers {
         let name = unless_empty(&worker.name);
@@ -190,13 +192,13 @@ fn workers(queue: &QueueDescription) -> Columns {
 
 /// Returns the settings by their flags. Unless the table is wide, a config without a flag appears
 /// only if the queue sets it.
-fn settings(details: &QueueDetails, queue_use: &QueueUse, wide: bool) -> Columns {
+fn settings(details: &DescribeQueueResponse, queue_use: &QueueUse, wide: bool) -> Columns {
     let serves_amqp = queue_use.declaration.is_some() || !queue_use.consumers.is_empty();
     let mut names = vec!["SETTING", "VALUE", "SOURCE"];
     names.extend(wide.then_some("CONFIG"));
     let mut columns = Columns::new(&names);
     let mut rows = Vec::new();
-    for config in &details.description.configs {
+    for config in &details.configs {
         let (flag, value) = match as_flag(config) {
             Some((flag, value)) if serves_amqp && config.name == LOCK_MS => {
                 (flag, format!("no limit over AMQP, otherwise {value}"))
@@ -205,7 +207,7 @@ fn settings(details: &QueueDetails, queue_use: &QueueUse, wide: bool) -> Columns
             None if config.is_default && !wide => continue,
             None => ("--config".to_owned(), format!("{}={}", config.name, config.value)),
         };
-        let source = match details.config_policies.get(&config.name) {
+        let source = match non_empty(&config.policy) {
             Some(policy) => format!("policy {policy}"),
             None if config.is_default => "default".to_owned(),
             None => "queue".to_owned(),

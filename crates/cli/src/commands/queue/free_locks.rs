@@ -3,6 +3,7 @@
 use anyhow::Result;
 use clap::Args;
 use serde::Serialize;
+use tidelog_toolkit::admin::AdminExt as _;
 use tidelog_types::plural;
 
 use super::name::QueueName;
@@ -49,10 +50,10 @@ pub(super) fn confirm(flags: &Flags) -> Result<()> {
 pub(super) async fn run(flags: &Flags) -> Result<()> {
     let (admin, name) = (flags.connect.admin().await?, &*flags.queue);
     let worker = flags.worker.as_str();
-    let mut freed = for_queue(&admin, name, admin.free_locks(name, worker).await).await?;
+    let mut freed = for_queue(&admin, name, admin.tools().free_locks(name, worker).await).await?;
     // A description shows both this name and a missing one as a dash.
     if worker == "-" {
-        freed += admin.free_locks(name, "").await?;
+        freed += admin.tools().free_locks(name, "").await?;
     }
     let sentence = if freed == 0 {
         format!(

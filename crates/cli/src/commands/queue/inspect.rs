@@ -2,9 +2,9 @@
 
 use anyhow::Result;
 use clap::Args;
-use tidelog_client::admin::{RecordState, RecordStatus};
-use tidelog_client::queue::RecordPosition;
+use tidelog_client::admin::v1::{RecordPosition, RecordState};
 use tidelog_client::{Admin, ErrorCode};
+use tidelog_toolkit::admin::{AdminExt as _, QueueEntry, non_empty};
 use tidelog_toolkit::amqp::{AmqpMessage, HISTORY};
 use tidelog_toolkit::position::Position;
 use tidelog_toolkit::queue::json::ShownStatus;
@@ -59,41 +59,41 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
     })
 }
 
-async fn at(admin: &Admin, queue: &str, position: &RecordPosition) -> Result<RecordStatus> {
-    for_queue(admin, queue, admin.inspect_record(queue, position).await).await
+async fn at(admin: &Admin, queue: &str, position: &RecordPosition) -> Result<QueueEntry> {
+    for_queue(admin, queue, admin.tools().inspect_record(queue, position).await).await
 }
 
-async fn by_id(admin: &Admin, flags: &Flags, id: &str) -> Result<RecordStatus> {
+async fn by_id(admin: &Admin, flags: &Flags, id: &str) -> Result<QueueEntry> {
     let (name, mut sqs_error) = (&*flags.queue, None);
     if id.parse::<Uuid>().is_ok() {
         // The ids that producers choose are often UUIDs too.
         let misses = [ErrorCode::UnknownTopicOrPartition, ErrorCode::InvalidRequest].map(Some);
-        match admin.inspect_sqs_message(name, id).await {
+        match admin.tools().inspect_sqs_message(name, id).await {
             Err(error) if misses.contains(&error.code()) => sqs_error = Some(error),
             status => return for_queue(admin, name, status).await,
         }
     }
-    let queue = for_queue(admin, name, admin.describe_queue(name).await).await?;
-    report_hindrance(&queue.summary);
-    let position = search::by_id(admin, &queue.summary.topics, id, flags.from).await;
+    let queue = for_queue(admin, name, admin.tools().queue_summary(name).await).await?;
+    report_hindrance(&queue);
+    let position = search::by_id(admin, &queue.topics, id, flags.from).await;
     if let (Err(_), Some(error)) = (&position, sqs_error) {
         crate::report!(
             "tidelog: the id was not found as a MessageId of SQS: {}",
             error.message()
         );
     }
-    at(admin, name, &position?).await
+    at(admin, name, &position?.into()).await
 }
 
-fn columns(status: &RecordStatus, json: &JsonParts, wide: bool) -> Columns {
-    let time_name = match status.state {
+fn columns(status: &QueueEntry, json: &JsonParts, wide: bool) -> Columns {
+    let time_name = match status.state() {
         RecordState::Acquired => "locked until",
         RecordState::Delayed => "delayed until",
         _ => "since",
     };
     let record = status.record.as_ref();
     let rows = [
-        ("state", Some(explain(status.state).to_owned())),
+        ("state", Some(explain(status.state()).to_owned())),
         (
             "deliveries",
             (status.deliveries > 0).then(|| status.deliveries.to_string()),
@@ -104,8 +104,8 @@ fn columns(status: &RecordStatus, json: &JsonParts, wide: bool) -> Columns {
             "waits for offset",
             status.waits_for.map(|offset| offset.to_string()),
         ),
-        ("worker", status.worker.clone()),
-        ("reason", status.reason.clone()),
+        ("worker", non_empty(status.worker.clone())),
+        ("reason", non_empty(status.reason.clone())),
         (
             "dead letter",
             status.dead_letter.as_ref().map(ToString::to_string),
@@ -193,6 +193,6 @@ fn explain(state: RecordState) -> &'static str {
         RecordState::Deleted => "deleted by retention or a trim",
         RecordState::BehindKey => "waiting: another record with the same key goes first",
         RecordState::FilteredOut => "left out by the queue's present filter, or done under an earlier one",
-        _ => "unknown to this version of tidelog",
+        RecordState::Unspecified => "unknown to this version of tidelog",
     }
 }

@@ -4,8 +4,9 @@ use anyhow::Result;
 use clap::Args;
 use serde::Serialize;
 use tidelog_client::Admin;
-use tidelog_client::admin::QueueOverview;
+use tidelog_client::admin::v1::QueueSummary;
 use tidelog_cluster::routing::Vhost;
+use tidelog_toolkit::admin::AdminExt as _;
 use tidelog_toolkit::queue::json::ShownQueue;
 
 use super::{cells, vhosts};
@@ -39,7 +40,7 @@ struct ShownEntry<'a> {
 /// Runs the command.
 pub(super) async fn run(flags: &Flags) -> Result<()> {
     let admin = flags.connect.admin().await?;
-    let mut queues = admin.list_queue_overviews(flags.topic.as_deref()).await?;
+    let mut queues = admin.tools().list_queues(flags.topic.as_deref()).await?;
     let vhost = Vhost::new(flags.vhost.as_deref().unwrap_or_default());
     if flags.vhost.is_some() {
         narrow(&admin, &vhost, &mut queues).await?;
@@ -48,18 +49,15 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
         .iter()
         .map(|queue| ShownEntry {
             queue: queue.into(),
-            amqp_name: flags.vhost.is_some().then(|| vhost.local(&queue.summary.name)),
+            amqp_name: flags.vhost.is_some().then(|| vhost.local(&queue.name)),
         })
         .collect();
     output::show(flags.output.output, &shown, |wide| {
         let mut renamed = queues.clone();
         for queue in &mut renamed {
-            queue.summary.name.drain(..vhost.prefix().len());
+            queue.name.drain(..vhost.prefix().len());
         }
-        let rows: Vec<_> = renamed
-            .iter()
-            .map(|queue| (&queue.summary, queue.rates))
-            .collect();
+        let rows: Vec<_> = renamed.iter().map(|queue| (queue, queue.rates)).collect();
         let rates: &[&str] = if wide {
             &cells::RATES
         } else {
@@ -68,18 +66,18 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
         cells::summaries(&rows, rates, wide)
     })?;
     for queue in &queues {
-        cells::report_hindrance(&queue.summary);
+        cells::report_hindrance(queue);
     }
     Ok(())
 }
 
 /// Keeps the queues of one vhost.
-async fn narrow(admin: &Admin, vhost: &Vhost, queues: &mut Vec<QueueOverview>) -> Result<()> {
+async fn narrow(admin: &Admin, vhost: &Vhost, queues: &mut Vec<QueueSummary>) -> Result<()> {
     if vhost.prefix().is_empty() {
-        let others = vhosts::by_prefix(admin, &admin.list_queue_names(None).await?).await?;
-        queues.retain(|queue| !others.contains_key(vhosts::prefix_of(&queue.summary.name)));
+        let others = vhosts::by_prefix(admin, &admin.tools().list_queue_names(None).await?).await?;
+        queues.retain(|queue| !others.contains_key(vhosts::prefix_of(&queue.name)));
     } else {
-        queues.retain(|queue| queue.summary.name.starts_with(vhost.prefix()));
+        queues.retain(|queue| queue.name.starts_with(vhost.prefix()));
     }
     if queues.is_empty() {
         report!("tidelog: found no queue in vhost '{vhost}'; see `tidelog queue vhosts`");

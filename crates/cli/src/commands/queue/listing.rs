@@ -3,7 +3,7 @@
 use anyhow::Result;
 use clap::Args;
 use tidelog_client::Admin;
-use tidelog_client::admin::RecordStatus;
+use tidelog_toolkit::admin::{EntryPage, QueueEntry};
 use tidelog_toolkit::queue::json::ShownStatus;
 
 use super::cells::content;
@@ -12,11 +12,8 @@ use crate::output::{self, Columns, OutputFlag, OutputFormat};
 use crate::suggest::for_queue;
 use crate::{report, waiting};
 
-/// Some records, and the token of the next page.
-pub(super) type Page = (Vec<RecordStatus>, Option<String>);
-
 /// A column's name, and the function that fills its cells.
-pub(super) type Column = (&'static str, fn(&RecordStatus) -> String);
+pub(super) type Column = (&'static str, fn(&QueueEntry) -> String);
 
 /// Flags of a command that lists a queue's records.
 #[derive(Debug, Args)]
@@ -42,7 +39,7 @@ impl ListFlags {
         admin: &Admin,
         noun: &str,
         columns: &[Column],
-        page: impl AsyncFn(Option<String>) -> tidelog_client::Result<Page>,
+        page: impl AsyncFn(Option<String>) -> tidelog_client::Result<EntryPage>,
     ) -> Result<bool> {
         let names: Vec<_> = columns
             .iter()

@@ -3,8 +3,9 @@
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use tidelog_client::Admin;
-use tidelog_client::admin::{DeadLetterRoute, ParkingQueue};
+use tidelog_client::admin::v1::{DeadLetterRoute, ParkingQueue};
 use tidelog_cluster::queue::QueueSettings;
+use tidelog_toolkit::admin::{AdminExt as _, non_empty};
 use tidelog_types::{Printable, plural};
 
 use super::name::QueueName;
@@ -47,10 +48,10 @@ impl FromFlag {
             return at(Some(queue.vhost.queue(name)));
         }
         // The command's own call reports an error.
-        let Ok(details) = admin.queue_details(queue).await else {
+        let Ok(details) = admin.tools().describe_queue(queue).await else {
             return at(None);
         };
-        let has_no_dead = (details.description.summary.counts).is_some_and(|counts| counts.dead == 0);
+        let has_no_dead = (details.summary().counts).is_some_and(|counts| counts.dead == 0);
         if let Some(route) = &details.dead_letter_route
             && let ([only], 0) = (route.queues.as_slice(), route.others)
             && has_no_dead
@@ -58,7 +59,7 @@ impl FromFlag {
         {
             return at(Some(only.name.clone()));
         }
-        let configs = details.description.configs.into_iter();
+        let configs = details.configs.into_iter();
         let configs = configs
             .filter(|one| !one.is_default)
             .map(|one| (one.name, one.value));
@@ -89,7 +90,7 @@ impl Place {
         });
         let mut queues: Vec<_> = named.collect();
         queues.extend((route.others > 0).then(|| plural(route.others, "unlisted queue")));
-        let exchange = (route.exchange.as_ref())
+        let exchange = non_empty(&route.exchange)
             .map_or_else(|| "an exchange".to_owned(), |name| format!("exchange {name}"));
         let end = if queues.is_empty() {
             "no known queue; a letter without a route is dropped, unless the strategy is at-least-once"
@@ -105,7 +106,7 @@ impl Place {
 /// Returns a row for each queue that the dead letters can reach.
 pub(super) fn table(route: &DeadLetterRoute) -> Columns {
     let mut columns = Columns::new(&["DEAD-LETTERS-VIA", "REACH-QUEUE", "MESSAGES", "WORKERS"]);
-    let (exchange, dash) = (or_dash(route.exchange.as_ref()), || "-".to_owned());
+    let (exchange, dash) = (or_dash(non_empty(&route.exchange)), || "-".to_owned());
     for one in &route.queues {
         let workers = one.worker_count.to_string();
         columns.row([exchange.clone(), one.name.clone(), or_dash(one.messages), workers]);

@@ -3,6 +3,7 @@
 use anyhow::Result;
 use clap::Args;
 use serde::Serialize;
+use tidelog_toolkit::admin::AdminExt as _;
 use tidelog_types::plural;
 
 use super::name::QueueName;
@@ -39,7 +40,7 @@ struct PurgeOutput<'a> {
 /// Runs the command.
 pub(super) async fn run(flags: &Flags) -> Result<()> {
     let (admin, name) = (flags.connect.admin().await?, &*flags.queue);
-    let preview = async || for_queue(&admin, name, admin.preview_purge(name).await).await;
+    let preview = async || for_queue(&admin, name, admin.tools().preview_purge(name).await).await;
     let (purged, done) = if flags.dry_run {
         (preview().await?, "would be purged (dry run)")
     } else {
@@ -49,7 +50,7 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
             confirm::ask(flags.confirm, &question)?;
         }
         (
-            for_queue(&admin, name, admin.purge_queue(name).await).await?,
+            for_queue(&admin, name, admin.tools().purge_queue(name).await).await?,
             "purged",
         )
     };

@@ -7,8 +7,9 @@ use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use serde::Serialize;
 use tidelog_client::Admin;
-use tidelog_client::admin::{DeadLetters, ParkingQueue, Redrive, RedriveCounts};
-use tidelog_client::queue::RecordPosition;
+use tidelog_client::admin::v1;
+use tidelog_client::admin::v1::{ParkingQueue, RecordPosition, RedriveResponse};
+use tidelog_toolkit::admin::{AdminExt as _, DeadLetters};
 use tidelog_toolkit::queue::record_position;
 use tidelog_types::plural;
 use tokio::time::Instant;
@@ -79,11 +80,12 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
     };
     // A queue with workers may be no parking place, and a bare position names no queue.
     let is_obvious = |only: &ParkingQueue| {
-        !flags.discard && only.worker_count == 0 && flags.records.iter().all(|one| one.topic.is_some())
+        !flags.discard && only.worker_count == 0 && flags.records.iter().all(|one| !one.topic.is_empty())
     };
     let place = flags.from.place(&admin, &flags.queue, is_obvious).await;
     let from = place.parking.as_deref();
     let letters = admin
+        .tools()
         .dead_letters(name)
         .parked_in(from)
         .with_reason(flags.reason.as_deref());
@@ -100,7 +102,9 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
     }
     let progress_word = if flags.dry_run { "counted" } else { done };
     let counts = steps(&admin, letters, flags, flags.dry_run, progress_word).await?;
-    let RedriveCounts { changed, gone, held } = counts;
+    let RedriveResponse {
+        changed, gone, held, ..
+    } = counts;
     let number = plural(changed, "dead letter");
     let sentence = if flags.dry_run {
         format!("{number} of queue {name} would be {done}{whence} (dry run)")
@@ -131,8 +135,10 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
 }
 
 /// Fails if letters stay that the command was asked to change.
-fn report_left(flags: &Flags, counts: RedriveCounts, why_gone: &str, done: &str) -> Result<()> {
-    let RedriveCounts { changed, gone, held } = counts;
+fn report_left(flags: &Flags, counts: RedriveResponse, why_gone: &str, done: &str) -> Result<()> {
+    let RedriveResponse {
+        changed, gone, held, ..
+    } = counts;
     let named: BTreeSet<_> = flags.records.iter().map(ToString::to_string).collect();
     let reasons = [
         (gone, why_gone),
@@ -165,13 +171,13 @@ fn report_left(flags: &Flags, counts: RedriveCounts, why_gone: &str, done: &str)
 
 /// False if `--republish` is known to help none of the dead letters whose originals are gone.
 async fn would_republish(letters: DeadLetters<'_>, flags: &Flags, gone: u64) -> bool {
-    let redrive = Redrive {
+    let redrive = v1::RedriveRequest {
         only: flags.records.clone(),
-        discard: false,
         republish: true,
         preview: true,
+        ..Default::default()
     };
-    let counts = letters.redrive(&redrive, drop).await;
+    let counts = letters.redrive(&redrive, |_| ()).await;
     counts.ok().is_none_or(|counts| counts.gone < gone)
 }
 
@@ -182,15 +188,16 @@ async fn steps(
     flags: &Flags,
     preview: bool,
     done: &str,
-) -> Result<RedriveCounts> {
-    let redrive = Redrive {
+) -> Result<RedriveResponse> {
+    let redrive = v1::RedriveRequest {
         only: flags.records.clone(),
         discard: flags.discard,
         republish: flags.republish,
         preview,
+        ..Default::default()
     };
     let mut reported = Instant::now();
-    let progress = |so_far: RedriveCounts| {
+    let progress = |so_far: &RedriveResponse| {
         waiting::answered();
         if reported.elapsed() >= waiting::NOTICE_DELAY {
             reported = Instant::now();

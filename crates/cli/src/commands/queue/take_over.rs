@@ -3,8 +3,8 @@
 use anyhow::Result;
 use clap::Args;
 use serde::Serialize;
-use tidelog_client::admin::QueueChange;
 use tidelog_cluster::queue::configs::{DEAD_LETTER_EXCHANGE, DEAD_LETTER_TOPIC};
+use tidelog_toolkit::admin::{AdminExt as _, non_empty, queue_setting};
 
 use super::name::QueueName;
 use crate::args::ConnectFlags;
@@ -40,8 +40,8 @@ struct TakeOverOutput<'a> {
 /// Runs the command. Setting the dead-letter topic or exchange again makes the caller the owner.
 pub(super) async fn run(flags: &Flags) -> Result<()> {
     let (admin, name) = (flags.connect.admin().await?, &*flags.queue);
-    let queue = for_queue(&admin, name, admin.describe_queue(name).await).await?;
-    let topic = queue.summary.dead_letter_topic.as_deref();
+    let queue = for_queue(&admin, name, admin.tools().describe_queue(name).await).await?;
+    let topic = non_empty(queue.summary().dead_letter_topic.as_str());
     let exchange = queue
         .configs
         .iter()
@@ -60,13 +60,11 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
     };
     let question = format!(
         "Copy the dead records of {} to {kind} {to} with your rights? Every reader of {to} will see them.",
-        queue.summary.topics.join(", ")
+        queue.summary().topics.join(", ")
     );
     confirm::ask(flags.confirm, &question)?;
-    admin
-        .alter_queue(name, QueueChange::default().set(config, to))
-        .await?;
-    let Some(owner) = admin.queue_details(name).await?.owner else {
+    admin.tools().alter_queue(name, queue_setting(config, to)).await?;
+    let Some(owner) = non_empty(admin.tools().describe_queue(name).await?.owner) else {
         let text = format!(
             "queue \"{name}\" has no owner, because that needs a login and feature level 5; an open cluster \
              needs no owner, and on a secure one, run `tidelog cluster finalize` first"

@@ -7,6 +7,7 @@ use clap::Args;
 use serde::Serialize;
 use tidelog_client::{Admin, ErrorCode};
 use tidelog_cluster::routing::Vhost;
+use tidelog_toolkit::admin::AdminExt as _;
 
 use crate::args::ConnectFlags;
 use crate::output::{self, Columns, OutputFlag, unless_empty};
@@ -31,7 +32,7 @@ struct ShownVhost<'a> {
 /// Runs the command.
 pub(super) async fn run(flags: &Flags) -> Result<()> {
     let admin = flags.connect.admin().await?;
-    let queues = admin.list_queue_names(None).await?;
+    let queues = admin.tools().list_queue_names(None).await?;
     let (vhosts, root) = (by_prefix(&admin, &queues).await?, Vhost::default());
     let mut rows = BTreeMap::new();
     for queue in &queues {

@@ -6,9 +6,10 @@ use std::collections::HashSet;
 use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use tidelog_client::admin::v1::SubjectVersion;
 use tidelog_client::admin::{
     Compatibility, CompatibilityPolicy, SchemaFormat, SchemaGuid, SchemaId, SchemaMode, SchemaReference,
-    SchemaVersion, Subject, SubjectVersion,
+    SchemaVersion, Subject,
 };
 
 /// The number of versions after which Confluent's registry ends a list without saying so.
@@ -51,21 +52,27 @@ pub(super) struct Entries {
 }
 
 impl TryFrom<SubjectVersion> for VersionEntry {
-    type Error = serde_json::Error;
+    type Error = anyhow::Error;
 
-    fn try_from(one: SubjectVersion) -> Result<Self, Self::Error> {
-        let metadata = one.schema.metadata.as_deref().map(serde_json::from_str);
+    fn try_from(one: SubjectVersion) -> Result<Self> {
+        let schema = one.schema.unwrap_or_default();
+        let unknown = || {
+            format!(
+                "version {} of {} has a form that this tidelog does not know",
+                one.version, one.subject
+            )
+        };
         Ok(Self {
-            subject: one.subject,
-            version: one.version,
-            id: one.schema.id,
-            guid: Some(one.schema.guid),
-            schema_type: Some(one.schema.format),
-            references: Some(one.schema.references),
-            metadata: metadata.transpose()?,
+            subject: one.subject.parse()?,
+            version: SchemaVersion(one.version),
+            id: SchemaId(schema.id),
+            guid: schema.to_guid(),
+            schema_type: Some(schema.known_format().with_context(unknown)?),
+            references: Some(schema.to_references().with_context(unknown)?),
+            metadata: schema.metadata.as_deref().map(serde_json::from_str).transpose()?,
             rule_set: None,
-            schema: one.schema.text,
-            deleted: Some(one.is_deleted),
+            schema: schema.text,
+            deleted: Some(one.deleted),
         })
     }
 }

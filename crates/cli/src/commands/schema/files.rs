@@ -3,7 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail};
-use tidelog_client::admin::{NewSchema, SchemaFormat, SchemaReference, SchemaVersion};
+use tidelog_client::admin::v1::NewSchema;
+use tidelog_client::admin::{SchemaFormat, SchemaReference, SchemaVersion};
 use tidelog_schema::{needed_names, with_local_references};
 use tidelog_types::schema::{MAX_REFERENCES, MAX_SCHEMA_BYTES};
 
@@ -76,7 +77,7 @@ impl Finder<'_> {
         importers.push(real);
         for name in names {
             if let Some(given) = self.given.iter().find(|given| given.name == name) {
-                schema.references.push(given.clone());
+                schema.references.push(given.clone().into());
                 continue;
             }
             let Some(found) = self.find(&name, path) else {
@@ -99,11 +100,14 @@ impl Finder<'_> {
                 Some(_) => {}
                 None => self.add(&name, &found, importers, files)?,
             }
-            schema.references.push(SchemaReference {
-                subject: name.parse()?,
-                name,
-                version: LATEST,
-            });
+            schema.references.push(
+                SchemaReference {
+                    subject: name.parse()?,
+                    name,
+                    version: LATEST,
+                }
+                .into(),
+            );
         }
         importers.pop();
         files.push(SchemaFile {

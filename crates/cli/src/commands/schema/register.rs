@@ -5,10 +5,10 @@ use std::path::PathBuf;
 use anyhow::{Context, Result};
 use clap::Args;
 use serde::Serialize;
-use tidelog_client::admin::{
-    KnownSchema, NewSchema, Registration, SchemaFormat, SchemaId, SchemaName, SchemaReference, SchemaVersion,
-};
+use tidelog_client::admin::v1::NewSchema;
+use tidelog_client::admin::{SchemaFormat, SchemaReference, SchemaVersion, Subject, v1};
 use tidelog_client::{Admin, ErrorCode};
+use tidelog_toolkit::admin::AdminExt as _;
 
 use super::CommonFlags;
 use super::files::{Finder, LATEST, SchemaFile, format_of};
@@ -39,9 +39,9 @@ pub(crate) struct Flags {
 #[derive(Serialize)]
 struct ShownRegistration<'a> {
     subject: &'a str,
-    version: SchemaVersion,
+    version: u32,
     /// Null if a check finds that the schema is new.
-    id: Option<SchemaId>,
+    id: Option<u32>,
     new: bool,
 }
 
@@ -61,9 +61,9 @@ fn reference(text: &str) -> Result<SchemaReference> {
 }
 
 pub(super) async fn check(flags: &Flags) -> Result<()> {
-    let (_, _, checked) = rehearse(flags).await?;
-    let (subject, version) = (&flags.subject, checked.version.version);
-    let sentence = if checked.is_new {
+    let (_, _, (checked, is_new)) = rehearse(flags).await?;
+    let (subject, version) = (&flags.subject, checked.version);
+    let sentence = if is_new {
         format!(
             "{} can become version {version} of {subject}",
             flags.file.display()
@@ -74,8 +74,8 @@ pub(super) async fn check(flags: &Flags) -> Result<()> {
     let shown = ShownRegistration {
         subject,
         version,
-        id: (!checked.is_new).then_some(checked.version.schema.id),
-        new: checked.is_new,
+        id: (!is_new).then_some(checked.schema().id),
+        new: is_new,
     };
     output::done(flags.common.output.output, &shown, &sentence)
 }
@@ -83,27 +83,24 @@ pub(super) async fn check(flags: &Flags) -> Result<()> {
 /// Checks first, so that a refusal leaves no import behind.
 pub(super) async fn register(flags: &Flags) -> Result<()> {
     let (admin, files, _) = rehearse(flags).await?;
-    let (count, mut done) = (files.len(), Vec::<Registration>::new());
+    let (count, mut done) = (files.len(), Vec::<v1::SubjectVersion>::new());
     for SchemaFile { path, mut schema, .. } in files {
         for reference in schema
             .references
             .iter_mut()
-            .filter(|reference| reference.version == LATEST)
+            .filter(|reference| reference.version == LATEST.0)
         {
             // An import's file may equal an older version of its subject.
-            let import = done.iter().find(|one| one.version.subject == reference.subject);
-            reference.version = import.map_or(LATEST, |import| import.version.version);
+            let import = done.iter().find(|one| one.subject == reference.subject);
+            reference.version = import.map_or(LATEST.0, |import| import.version);
         }
-        let registered = admin
+        let (registered, is_new) = admin
+            .tools()
             .register_schema(&schema)
             .await
             .with_context(|| path.display().to_string())?;
-        let (version, id) = (registered.version.version, registered.version.schema.id);
-        let verb = if registered.is_new {
-            "is now"
-        } else {
-            "was already"
-        };
+        let (version, id) = (registered.version, registered.schema().id);
+        let verb = if is_new { "is now" } else { "was already" };
         let sentence = format!(
             "{} {verb} version {version} of {}, with id {id}",
             path.display(),
@@ -114,10 +111,10 @@ pub(super) async fn register(flags: &Flags) -> Result<()> {
                 subject: &schema.subject,
                 version,
                 id: Some(id),
-                new: registered.is_new,
+                new: is_new,
             };
             output::done(flags.common.output.output, &shown, &sentence)?;
-        } else if registered.is_new {
+        } else if is_new {
             report!("{}", tidelog_types::Printable(&sentence));
         }
         done.push(registered);
@@ -125,14 +122,18 @@ pub(super) async fn register(flags: &Flags) -> Result<()> {
     Ok(())
 }
 
-async fn rehearse(flags: &Flags) -> Result<(Admin, Vec<SchemaFile>, Registration)> {
+async fn rehearse(flags: &Flags) -> Result<(Admin, Vec<SchemaFile>, (v1::SubjectVersion, bool))> {
     let finder = Finder {
         format: flags.format.map_or_else(|| format_of(&flags.file), Ok)?,
         folders: &flags.include,
         given: &flags.reference,
     };
     let mut files = finder.collect(&flags.subject, &flags.file)?;
-    let is_used = |given: &&SchemaReference| files.iter().any(|file| file.schema.references.contains(given));
+    let is_used = |given: &&SchemaReference| {
+        files
+            .iter()
+            .any(|file| file.schema.references.contains(&(*given).clone().into()))
+    };
     if let Some(unused) = flags.reference.iter().find(|given| !is_used(given)) {
         return Err(
             Failure::usage(format!("no file imports {}; check that --reference", unused.name)).into(),
@@ -143,12 +144,12 @@ async fn rehearse(flags: &Flags) -> Result<(Admin, Vec<SchemaFile>, Registration
         refer_to_subjects(&admin, file).await?;
     }
     let schemas: Vec<NewSchema> = files.iter().map(|file| file.schema.clone()).collect();
-    let mut error = match admin.check_schemas(&schemas).await {
-        Ok(checked) => {
-            if checked.is_new && checked.version.version == SchemaVersion(1) {
+    let mut error = match admin.tools().check_schemas(&schemas).await {
+        Ok((checked, is_new)) => {
+            if is_new && checked.version == 1 {
                 warn_if_mistyped(&admin, &flags.subject).await;
             }
-            return Ok((admin, files, checked));
+            return Ok((admin, files, (checked, is_new)));
         }
         Err(error) => error,
     };
@@ -156,7 +157,7 @@ async fn rehearse(flags: &Flags) -> Result<(Admin, Vec<SchemaFile>, Registration
     let mut culprit = files.len() - 1;
     if error.code() == Some(ErrorCode::InvalidSchema) {
         for last in 0..files.len() - 1 {
-            if let Err(earlier) = admin.check_schemas(&schemas[..=last]).await {
+            if let Err(earlier) = admin.tools().check_schemas(&schemas[..=last]).await {
                 (culprit, error) = (last, earlier);
                 break;
             }
@@ -168,7 +169,9 @@ async fn rehearse(flags: &Flags) -> Result<(Admin, Vec<SchemaFile>, Registration
             );
         }
         let schema = &files[culprit].schema;
-        if flags.format.is_none() && schema.format == SchemaFormat::Json && schema.text.contains("\"fields\"")
+        if flags.format.is_none()
+            && matches!(schema.format.parse(), Ok(SchemaFormat::Json))
+            && schema.text.contains("\"fields\"")
         {
             report!("tidelog: a .json file is read as JSON Schema; for Avro, add --format avro");
         }
@@ -180,20 +183,15 @@ async fn rehearse(flags: &Flags) -> Result<(Admin, Vec<SchemaFile>, Registration
 /// Takes the imports that have no file from the subjects of their names.
 async fn refer_to_subjects(admin: &Admin, file: &mut SchemaFile) -> Result<()> {
     for name in std::mem::take(&mut file.missing) {
-        match name.parse() {
-            Ok(subject)
-                if matches!(
-                    admin.known_schema(&SchemaName::Latest(name.clone())).await?,
-                    KnownSchema::Found(_)
-                ) =>
-            {
-                file.schema.references.push(SchemaReference {
-                    name,
-                    subject,
-                    version: LATEST,
-                });
-            }
-            _ => file.missing.push(name),
+        let latest = v1::GetSchemaRequest::of_subject(&name, None);
+        if name.parse::<Subject>().is_ok() && admin.tools().known_schema(latest).await?.is_ok() {
+            file.schema.references.push(v1::SchemaReference {
+                subject: name.clone(),
+                name,
+                version: LATEST.0,
+            });
+        } else {
+            file.missing.push(name);
         }
     }
     Ok(())

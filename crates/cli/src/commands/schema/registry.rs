@@ -8,7 +8,9 @@ use reqwest::{Client, Url};
 use serde::de::IgnoredAny;
 use sha2::{Digest as _, Sha256};
 use tidelog_client::Admin;
-use tidelog_client::admin::{NewSchema, SchemaFormat, SchemaId, SchemaVersion};
+use tidelog_client::admin::v1::NewSchema;
+use tidelog_client::admin::{SchemaFormat, v1};
+use tidelog_toolkit::admin::AdminExt as _;
 use tidelog_types::schema::RECOVERY_ID_JUMP;
 
 use super::entries::{Entries, PAGE_SIZE};
@@ -98,14 +100,18 @@ impl Registry {
 /// Leaves a million ids unused, which a lost source may have given out. A deleted version holds
 /// the last of them.
 pub(crate) async fn skip_ids(admin: &Admin) -> Result<()> {
-    let Some(highest) = all_versions(admin).await?.iter().map(|one| one.schema.id.0).max() else {
+    let Some(highest) = all_versions(admin).await?.iter().map(|one| one.schema().id).max() else {
         return Ok(());
     };
-    let id = SchemaId(highest.saturating_add(RECOVERY_ID_JUMP));
+    let id = highest.saturating_add(RECOVERY_ID_JUMP);
     let text = format!(r#"{{"type":"fixed","name":"Gap{id}","size":1}}"#);
     let schema = NewSchema::new(format!("tidelog-unused-ids-{id}"), SchemaFormat::Avro, text);
-    Ok(admin
-        .import_schema(&schema, id, SchemaVersion(1), true)
-        .await
-        .map(drop)?)
+    let request = v1::ImportSchemaRequest {
+        schema: Some(schema),
+        id,
+        version: 1,
+        deleted: true,
+        ..Default::default()
+    };
+    Ok(admin.tools().import_schema(request).await.map(drop)?)
 }

@@ -4,6 +4,7 @@ use anyhow::Result;
 use clap::Args;
 use serde_json::json;
 use tidelog_client::admin::{Compatibility, CompatibilityPolicy, SchemaMode, SchemaSettings};
+use tidelog_toolkit::admin::AdminExt as _;
 
 use super::CommonFlags;
 use super::naming::warn_if_mistyped;
@@ -52,13 +53,14 @@ impl Flags {
 
 pub(super) async fn run(flags: &Flags) -> Result<()> {
     let (admin, subject) = (flags.common.connect.admin().await?, flags.subject.as_deref());
-    let found = admin
+    let (own, effective) = admin
+        .tools()
         .set_schema_settings(subject, flags.settings(), flags.reset)
         .await?;
     if let Some(subject) = subject {
         warn_if_mistyped(&admin, subject).await;
     }
-    let effective = found.effective;
+
     let values = [
         effective.compatibility.unwrap_or_default().name(),
         effective.policy.unwrap_or_default().name(),
@@ -71,7 +73,7 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
         for ((name, value), own) in ["compatibility", "policy", "mode"]
             .into_iter()
             .zip(values)
-            .zip(found.own.words())
+            .zip(own.words())
         {
             columns.row([name, value, if own.is_empty() { "inherited" } else { "set" }].map(str::to_owned));
         }

@@ -7,7 +7,9 @@ use anyhow::{Context, Result};
 use clap::Args;
 use serde_json::{Value, json};
 use tidelog_client::Admin;
-use tidelog_client::admin::{NewSchema, SchemaFilter, SchemaSettings, Subject, SubjectVersion};
+use tidelog_client::admin::v1::{NewSchema, SubjectVersion};
+use tidelog_client::admin::{SchemaSettings, Subject, v1};
+use tidelog_toolkit::admin::{AdminExt as _, settings_of};
 use tidelog_types::plural;
 
 use super::CommonFlags;
@@ -43,19 +45,26 @@ pub(crate) struct ImportFlags {
 }
 
 pub(super) async fn all_versions(admin: &Admin) -> Result<Vec<SubjectVersion>> {
-    let filter = SchemaFilter {
+    let filter = v1::ListSchemasRequest {
         with_deleted: true,
         with_text: true,
-        ..SchemaFilter::default()
+        ..v1::ListSchemasRequest::default()
     };
-    Ok(admin.list_schemas(&filter).await?)
+    Ok(admin.tools().list_schemas(&filter).await?)
 }
 
 pub(super) async fn export(flags: &ExportFlags) -> Result<()> {
     let admin = flags.connect.admin().await?;
-    let (mut settings, mut lines) = (vec![(None, admin.schema_settings(None).await?.own)], Vec::new());
+    let (own, _) = admin
+        .tools()
+        .set_schema_settings(None, SchemaSettings::default(), false)
+        .await?;
+    let (mut settings, mut lines) = (vec![(None, own)], Vec::new());
     for one in all_versions(&admin).await? {
-        settings.extend(one.settings.map(|found| (Some(one.subject.clone()), found.own)));
+        settings.push((
+            Some(one.subject.parse()?),
+            settings_of(one.own_settings.as_ref())?,
+        ));
         lines.push(serde_json::to_string(&VersionEntry::try_from(one)?)?);
     }
     settings.dedup();
@@ -141,17 +150,24 @@ pub(super) async fn store(admin: &Admin, mut entries: Entries) -> Result<usize> 
             entry.schema_type.unwrap_or_default(),
             entry.schema,
         );
-        schema.guid = entry.guid;
-        schema.references = entry.references.unwrap_or_default();
+
+        schema.references = entry.references.into_iter().flatten().map(Into::into).collect();
         schema.metadata = entry.metadata.as_ref().map(Value::to_string);
-        let importing = admin.import_schema(&schema, entry.id, entry.version, entry.deleted == Some(true));
+        let importing = admin.tools().import_schema(v1::ImportSchemaRequest {
+            schema: Some(schema),
+            id: entry.id.0,
+            version: entry.version.0,
+            deleted: entry.deleted == Some(true),
+            guid: entry.guid.map_or_default(|guid| guid.as_bytes().to_vec().into()),
+        });
         match waiting::on(|| format!("importing {name}"), importing).await {
             Ok(imported) => {
-                let guid = imported.schema.guid;
-                if let Some(old) = entry.guid.filter(|old| *old != guid) {
+                if let Some((old, guid)) = entry.guid.zip(imported.schema().to_guid())
+                    && old != guid
+                {
                     report!("tidelog: warning: {name} has the GUID {guid} here, not {old}");
                 }
-                if let Some(flaw) = imported.schema.flaw {
+                if let Some(flaw) = &imported.schema().flaw {
                     report!("tidelog: warning: {name} was imported, but decodes nothing: {flaw}");
                 }
             }
@@ -183,6 +199,7 @@ pub(super) async fn store(admin: &Admin, mut entries: Entries) -> Result<usize> 
             mode: entry.mode,
         };
         admin
+            .tools()
             .set_schema_settings(entry.subject.as_ref().map(Subject::as_str), settings, false)
             .await?;
     }

@@ -3,7 +3,8 @@
 use anyhow::Result;
 use clap::Args;
 use serde_json::json;
-use tidelog_client::admin::{SchemaFilter, SchemaId, SchemaKey, SchemaName, SchemaVersion};
+use tidelog_client::admin::{Route, SchemaId, SchemaVersion, v1};
+use tidelog_toolkit::admin::AdminExt as _;
 use tidelog_toolkit::schemas::{ShownSchema, ShownVersion};
 use tidelog_types::plural;
 
@@ -55,22 +56,29 @@ pub(crate) struct DeleteFlags {
 }
 
 pub(super) async fn list(flags: &ListFlags) -> Result<()> {
-    let filter = SchemaFilter {
+    let filter = v1::ListSchemasRequest {
         prefix: flags.prefix.clone().unwrap_or_default(),
         with_deleted: flags.all,
         latest_only: !flags.all,
-        with_text: false,
+        ..Default::default()
     };
-    let versions = flags.common.connect.admin().await?.list_schemas(&filter).await?;
+    let versions = flags
+        .common
+        .connect
+        .admin()
+        .await?
+        .tools()
+        .list_schemas(&filter)
+        .await?;
     let shown: Vec<ShownVersion<'_>> = versions.iter().map(Into::into).collect();
     output::show(flags.common.output.output, &shown, |_| {
         let mut columns = Columns::new(&["SUBJECT", "VERSION", "ID", "FORMAT", "COMPATIBILITY", "STATE"]);
         for one in &shown {
             columns.row([
-                one.subject.to_string(),
+                one.subject.to_owned(),
                 one.version.to_string(),
                 one.id.to_string(),
-                one.format.to_string(),
+                output::or_dash(one.format),
                 one.compatibility.to_string(),
                 if one.deleted { "deleted" } else { "live" }.to_owned(),
             ]);
@@ -81,16 +89,15 @@ pub(super) async fn list(flags: &ListFlags) -> Result<()> {
 
 pub(super) async fn show(flags: &ShowFlags) -> Result<()> {
     let subject = flags.subject.clone().unwrap_or_default();
-    let name = match (flags.id, flags.version) {
-        (Some(id), _) => SchemaName::Key(SchemaKey::Id(SchemaId(id))),
-        (None, Some(version)) => SchemaName::Version(subject, SchemaVersion(version)),
-        (None, None) => SchemaName::Latest(subject),
+    let name = match flags.id {
+        Some(id) => SchemaId(id).into(),
+        None => v1::GetSchemaRequest::of_subject(subject, flags.version),
     };
-    let resolved = flags.common.connect.admin().await?.schema(&name).await?;
+    let resolved = flags.common.connect.admin().await?.call(Route::Any, name).await?;
     if flags.common.output.output == OutputFormat::Json {
         return output::json_line(&ShownSchema::from(&resolved));
     }
-    output::line(resolved.schema.text.trim_end())
+    output::line(resolved.schema().text.trim_end())
 }
 
 pub(super) async fn delete(flags: &DeleteFlags) -> Result<()> {

@@ -3,9 +3,10 @@
 use std::collections::HashSet;
 
 use futures::future::join_all;
-use tidelog_client::admin::{QueueOverview, QueueSummary};
+use tidelog_client::admin::v1::QueueSummary;
 use tidelog_client::{Admin, ErrorKind};
 use tidelog_toolkit::FindingKind;
+use tidelog_toolkit::admin::{AdminExt as _, non_empty};
 use tidelog_toolkit::units::rough_duration;
 use tidelog_toolkit::verdict::{HealthFinding, counted, queues};
 use tokio::time::timeout;
@@ -24,8 +25,8 @@ const NOTABLE_AGE_MS: i64 = 60_000;
 pub(in crate::api) async fn findings(session: &Session) -> Vec<HealthFinding> {
     let look = async {
         let listed = session.queues().await?;
-        let all: Vec<_> = listed.iter().map(|queue| queue.summary.clone()).collect();
-        let mut found = queues::findings(&session.admin(), &all).await;
+
+        let mut found = queues::findings(&session.admin(), &listed).await;
         let mut more: Vec<_> = unattended(&listed, now_ms()).collect();
         let lacks_workers = |queue| {
             more.iter()
@@ -56,7 +57,8 @@ async fn with_sources(admin: &Admin, finding: HealthFinding) -> HealthFinding {
         return finding;
     };
     let sources = admin
-        .queue_details(name)
+        .tools()
+        .describe_queue(name)
         .await
         .map_or_default(|it| it.source_queues);
     let Some(first) = sources.first() else {
@@ -77,18 +79,18 @@ async fn with_sources(admin: &Admin, finding: HealthFinding) -> HealthFinding {
     }
 }
 
-fn unattended(listed: &[QueueOverview], now_ms: i64) -> impl Iterator<Item = HealthFinding> {
-    let all = listed.iter().map(|queue| &queue.summary);
+fn unattended(listed: &[QueueSummary], now_ms: i64) -> impl Iterator<Item = HealthFinding> {
+    let all = listed.iter();
     // A dead-letter queue needs no workers, and its records are reported for their own queue.
     let letter_queues: HashSet<_> = all
         .clone()
-        .filter_map(|queue| queue.dead_letter_topic.as_ref())
+        .filter_map(|queue| non_empty(&queue.dead_letter_topic))
         .collect();
     // A timer needs none either: its messages wait for their time, as in Celery's delay queues.
     let others = listed
         .iter()
-        .filter(move |queue| !queue.is_timer && !letter_queues.contains(&queue.summary.name));
-    let backlogs = others.filter_map(move |queue| backlog(&queue.summary, now_ms));
+        .filter(move |queue| !queue.is_timer && !letter_queues.contains(&queue.name));
+    let backlogs = others.filter_map(move |queue| backlog(queue, now_ms));
     backlogs.chain(all.filter_map(dead_letters))
 }
 

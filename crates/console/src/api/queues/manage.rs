@@ -6,7 +6,9 @@ use axum::Json;
 use axum::extract::State;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use tidelog_client::admin::{QueueDeletion, QueueOverview, QueueSummary};
+use tidelog_client::admin::v1;
+use tidelog_client::admin::v1::QueueSummary;
+use tidelog_toolkit::admin::{AdminExt as _, non_empty};
 use tidelog_toolkit::queue::QueueOptions;
 use tidelog_toolkit::queue::json::{ShownDescription, ShownQueue, ShownRates};
 
@@ -45,10 +47,10 @@ pub(in crate::api) async fn list(session: Session, mut query: Query) -> Answer {
     let listing = query.listing(SORT_KEYS)?;
     let all = session.queues().await?;
     let vhosts = Vhosts::of(&all);
-    let is_wanted = |queue: &&QueueOverview| {
+    let is_wanted = |queue: &&QueueSummary| {
         vhost
             .as_ref()
-            .is_none_or(|vhost| vhosts.is_in(&queue.summary.name, vhost))
+            .is_none_or(|vhost| vhosts.is_in(&queue.name, vhost))
     };
     Ok(Json(page_of(all.iter().filter(is_wanted), &listing)))
 }
@@ -63,14 +65,14 @@ pub(in crate::api) async fn of_topic(
     if !session.snapshot().await?.has_topic(&topic) {
         session.topic(&topic).await?;
     }
-    let all = session.admin().list_queue_overviews(Some(&topic)).await?;
+    let all = session.admin().tools().list_queues(Some(&topic)).await?;
     Ok(Json(page_of(all.iter(), &listing)))
 }
 
-fn page_of<'a>(all: impl Iterator<Item = &'a QueueOverview>, listing: &ListQuery) -> Value {
+fn page_of<'a>(all: impl Iterator<Item = &'a QueueSummary>, listing: &ListQuery) -> Value {
     let now_ms = now_ms();
-    let figure = |overview: &&QueueOverview| {
-        let (queue, rates) = (&overview.summary, overview.rates.unwrap_or_default());
+    let figure = |queue: &&QueueSummary| {
+        let rates = queue.rates.unwrap_or_default();
         let counts = queue.counts.unwrap_or_default();
         match listing.sort {
             "available" => counts.available as f64,
@@ -84,7 +86,7 @@ fn page_of<'a>(all: impl Iterator<Item = &'a QueueOverview>, listing: &ListQuery
             _ => queue.worker_count.into(),
         }
     };
-    let (rows, total) = listing.apply(all, |queue| &queue.summary.name, figure);
+    let (rows, total) = listing.apply(all, |queue| &queue.name, figure);
     let rows: Vec<_> = rows.into_iter().map(ShownQueue::from).collect();
     json!({"queues": rows, "total": total})
 }
@@ -95,7 +97,12 @@ pub(in crate::api) async fn describe(
     query: Query,
 ) -> Answer {
     query.allow(&[])?;
-    let details = for_queue(&session, &name, session.admin().queue_details(&name).await).await?;
+    let details = for_queue(
+        &session,
+        &name,
+        session.admin().tools().describe_queue(&name).await,
+    )
+    .await?;
     let history: Vec<_> = details.history.iter().copied().map(ShownRates::from).collect();
     let mut shown = json!(ShownDescription::new(&details));
     shown["history"] = json!(history);
@@ -108,13 +115,13 @@ pub(in crate::api) async fn history(
     query: Query,
 ) -> Answer {
     let (day, snapshot) = (query.is_day()?, session.snapshot().await?);
-    if !session
-        .queues()
-        .await?
-        .iter()
-        .any(|queue| queue.summary.name == name)
-    {
-        for_queue(&session, &name, session.admin().describe_queue(&name).await).await?;
+    if !session.queues().await?.iter().any(|queue| queue.name == name) {
+        for_queue(
+            &session,
+            &name,
+            session.admin().tools().describe_queue(&name).await,
+        )
+        .await?;
     }
     let backlog = Histories::lag(&session.admin(), &snapshot, name, day).await;
     Ok(Json(json!({ "backlog": backlog })))
@@ -156,7 +163,7 @@ pub(in crate::api) async fn alter(
     }
     let (change, queue) = (options.change(&reset).map_err(ApiError::invalid)?, name.clone());
     let result = session
-        .change(async move |admin| admin.alter_queue(&queue, change).await)
+        .change(async move |admin| admin.tools().alter_queue(&queue, change).await)
         .await;
     for_queue(&session, &name, result).await?;
     Ok(Json(json!({ "name": name })))
@@ -172,12 +179,12 @@ pub(in crate::api) async fn delete(
     let result = session
         .change(async move |admin| {
             if with_own {
-                admin.delete_queue_with_own(&queue).await
+                admin.tools().delete_queue_with_own(&queue).await
             } else {
                 admin
                     .delete_queue(&queue)
                     .await
-                    .map(|()| QueueDeletion::default())
+                    .map(|()| v1::DeleteQueueResponse::default())
             }
         })
         .await;
@@ -186,7 +193,7 @@ pub(in crate::api) async fn delete(
         "name": name,
         "deleted_topics": deletion.deleted_topics,
         "kept_topics": deletion.kept_topics,
-        "deleted_dead_letter_queue": deletion.deleted_dead_letter_queue,
+        "deleted_dead_letter_queue": non_empty(deletion.deleted_dead_letter_queue),
     })))
 }
 
@@ -203,7 +210,7 @@ pub(in crate::api) async fn free_locks(
 ) -> Answer {
     let queue = name.clone();
     let result = session
-        .change(async move |admin| admin.free_locks(&queue, &worker).await)
+        .change(async move |admin| admin.tools().free_locks(&queue, &worker).await)
         .await;
     let freed = for_queue(&session, &name, result).await?;
     Ok(Json(json!({"name": name, "freed": freed})))
@@ -223,12 +230,17 @@ pub(in crate::api) async fn purge(
     Object(Purge { preview }): Object<Purge>,
 ) -> Answer {
     let result = if preview {
-        session.admin().preview_purge(&name).await.map_err(ApiError::from)
+        session
+            .admin()
+            .tools()
+            .preview_purge(&name)
+            .await
+            .map_err(ApiError::from)
     } else {
         may_change(&console.settings)?;
         let queue = name.clone();
         session
-            .change(async move |admin| admin.purge_queue(&queue).await)
+            .change(async move |admin| admin.tools().purge_queue(&queue).await)
             .await
     };
     let purged = for_queue(&session, &name, result).await?;

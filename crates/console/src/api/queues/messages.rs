@@ -12,8 +12,9 @@ use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tidelog_client::Admin;
-use tidelog_client::admin::{PeekState, RecordStatus, Redrive, RedriveCounts};
-use tidelog_client::queue::RecordPosition;
+use tidelog_client::admin::v1::{RecordPosition, RecordState};
+use tidelog_client::admin::{TopicName, v1};
+use tidelog_toolkit::admin::{AdminExt as _, EntryPage, QueueEntry, non_empty};
 use tidelog_toolkit::queue::json::{ShownStatus, state_name};
 use tidelog_toolkit::queue::{peek_state, record_position};
 use tidelog_toolkit::verdict::queues::FEATURE_LEVEL;
@@ -33,7 +34,7 @@ const BUDGET: Duration = Duration::from_secs(1);
 /// Maximum number of queues that are asked about one record.
 const MAX_QUEUES: usize = 32;
 
-fn content_bytes(status: &RecordStatus) -> usize {
+fn content_bytes(status: &QueueEntry) -> usize {
     status.record.as_ref().map_or(0, bytes_of)
 }
 
@@ -46,7 +47,7 @@ struct MessagePage<'a> {
 /// The messages that a list asks for.
 enum Selection {
     /// No state means all three.
-    Unfinished(Vec<PeekState>),
+    Unfinished(Vec<RecordState>),
     Dead {
         reason: Option<String>,
         /// The parking queue.
@@ -91,18 +92,14 @@ impl Selection {
         admin: &Admin,
         queue: &str,
         token: Option<&str>,
-    ) -> tidelog_client::Result<(Vec<RecordStatus>, Option<String>)> {
+    ) -> tidelog_client::Result<EntryPage> {
         Ok(match self {
-            Self::Unfinished(states) => {
-                let page = admin.peek(queue, states, token).await?;
-                (page.messages, page.next_token)
-            }
+            Self::Unfinished(states) => admin.tools().peek(queue, states, token).await?,
             Self::Dead { reason, from } => {
-                let letters = admin.dead_letters(queue).parked_in(from.as_deref());
-                let page = letters.with_reason(reason.as_deref()).page(token).await?;
-                (page.dead_letters, page.next_token)
+                let letters = admin.tools().dead_letters(queue).parked_in(from.as_deref());
+                letters.with_reason(reason.as_deref()).page(token).await?
             }
-            Self::SqsMessage(id) => (vec![admin.inspect_sqs_message(queue, id).await?], None),
+            Self::SqsMessage(id) => (vec![admin.tools().inspect_sqs_message(queue, id).await?], None),
         })
     }
 }
@@ -147,12 +144,12 @@ pub(in crate::api) async fn inspect(
 ) -> Result<Response, ApiError> {
     query.allow(&["topic"])?;
     let position = RecordPosition {
-        topic: query.get("topic")?,
+        topic: query.get::<TopicName>("topic")?.map_or_default(Into::into),
         partition,
         offset,
     };
     let claim = session.limits.downloads.take(&session.user, THREAD_BYTES).await;
-    let status = session.admin().inspect_record(&name, &position).await;
+    let status = session.admin().tools().inspect_record(&name, &position).await;
     let status = for_queue(&session, &name, status).await?;
     let bytes = content_bytes(&status);
     let (one, json_bytes) = decode(&session, vec![status]).await;
@@ -177,19 +174,19 @@ pub(in crate::api) async fn of_record(
         return Ok(Json(json!({"queues": [], "total": 0})));
     }
     let position = &RecordPosition {
-        topic: name.parse().ok(),
+        topic: name.clone(),
         partition,
         offset,
     };
     // Each response of a broker brings the record's content.
     let _claim = session.limits.downloads.take(&session.user, THREAD_BYTES).await;
     let admin = &session.admin();
-    let queues = admin.list_queue_names(Some(&name)).await?;
+    let queues = admin.tools().list_queue_names(Some(&name)).await?;
     let mut lookups = Vec::new();
     for queue in queues.iter().take(MAX_QUEUES) {
         lookups.push(async move {
-            let status = admin.inspect_record(queue, position).await;
-            json!({"name": queue, "state": status.map_or("unknown", |it| state_name(it.state))})
+            let status = admin.tools().inspect_record(queue, position).await;
+            json!({"name": queue, "state": status.map_or("unknown", |it| state_name(it.state()))})
         });
     }
     let states = join_all(lookups).await;
@@ -209,7 +206,7 @@ pub(in crate::api) struct RedriveRequest {
 }
 
 impl RedriveRequest {
-    fn to_redrive(&self) -> Result<Redrive, ApiError> {
+    fn to_redrive(&self) -> Result<v1::RedriveRequest, ApiError> {
         // A script whose selection came out empty must not discard everything.
         if self.only.as_ref().is_some_and(Vec::is_empty) {
             return Err(ApiError::invalid(
@@ -227,11 +224,12 @@ impl RedriveRequest {
             ));
         }
         let only = self.only.iter().flatten().map(|text| record_position(text));
-        Ok(Redrive {
+        Ok(v1::RedriveRequest {
             only: only.collect::<Result<_, _>>().map_err(ApiError::invalid)?,
             discard: self.discard,
             republish: self.republish,
             preview: self.preview,
+            ..Default::default()
         })
     }
 }
@@ -246,14 +244,21 @@ pub(in crate::api) async fn redrive(
         may_change(&console.settings)?;
     }
     let (redrive, reason) = (request.to_redrive()?, request.reason.as_deref());
-    let (mut next, mut total) = (request.after, RedriveCounts::default());
+    let mut total = v1::RedriveResponse {
+        next_token: request.after.unwrap_or_default(),
+        ..Default::default()
+    };
     let (began, mut is_first) = (Instant::now(), true);
-    while is_first || (next.is_some() && began.elapsed() < BUDGET) {
-        let (queue, redrive, token) = (&name, &redrive, next.as_deref());
+    while is_first || (!total.next_token.is_empty() && began.elapsed() < BUDGET) {
+        let (queue, redrive, so_far) = (&name, &redrive, &total);
         let from = request.from.as_deref();
         let run = |admin: Admin| async move {
-            let letters = admin.dead_letters(queue).parked_in(from).with_reason(reason);
-            letters.redrive_step(redrive, token).await
+            let letters = admin
+                .tools()
+                .dead_letters(queue)
+                .parked_in(from)
+                .with_reason(reason);
+            letters.redrive_step(redrive, so_far).await
         };
         let step = if redrive.preview {
             run(session.admin()).await.map_err(ApiError::from)
@@ -264,9 +269,7 @@ pub(in crate::api) async fn redrive(
         if step.is_err() && !is_first {
             break;
         }
-        let step = for_queue(&session, &name, step).await?;
-        total += step.counts;
-        (next, is_first) = (step.next_token, false);
+        (total, is_first) = (for_queue(&session, &name, step).await?, false);
     }
     Ok(Json(json!({
         "name": name,
@@ -274,6 +277,6 @@ pub(in crate::api) async fn redrive(
         "changed": total.changed,
         "gone": total.gone,
         "held": total.held,
-        "next": next,
+        "next": non_empty(total.next_token),
     })))
 }

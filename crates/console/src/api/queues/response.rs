@@ -28,7 +28,7 @@ pub(in crate::api) async fn for_queue<T>(
     match result.map_err(Into::into) {
         Err(error) if error.code == ErrorCode::GroupIdNotFound => {
             let all = session.queues().await.map_err(|_: Error| error)?;
-            let names = all.iter().map(|queue| queue.summary.name.as_str());
+            let names = all.iter().map(|queue| queue.name.as_str());
             Err(ApiError::unknown(
                 ErrorCode::GroupIdNotFound,
                 "queue",

@@ -8,6 +8,7 @@ use anyhow::{Context, Result, ensure};
 use tidelog_client::Admin;
 use tidelog_tests::kafka::sources;
 use tidelog_tests::program::stderr;
+use tidelog_toolkit::admin::AdminExt as _;
 use tokio::process::Command;
 use tokio::time::timeout;
 
@@ -88,7 +89,7 @@ async fn install(folder: &Path) -> Result<PathBuf> {
 
 /// Returns the names of the service's queues, of their logs, and of its SNS topics.
 async fn names(admin: &Admin) -> Result<Vec<String>> {
-    let mut all = admin.list_queue_names(None).await?;
+    let mut all = admin.tools().list_queue_names(None).await?;
     all.extend(
         admin
             .list_topics(false)

@@ -10,6 +10,7 @@ use anyhow::{Context, Result, bail, ensure};
 use tidelog_client::Admin;
 use tidelog_tests::cluster::{Cluster, READY};
 use tidelog_tests::wait;
+use tidelog_toolkit::admin::AdminExt as _;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::process::{ChildStderr, ChildStdin, ChildStdout, Command};
 use tokio::time::{sleep, timeout};
@@ -95,7 +96,7 @@ pub(crate) async fn first_error(mut errors: ChildStderr) -> Result<String> {
 
 /// Returns the number of messages that a queue has ever stored. Fails if some are unfinished.
 pub(crate) async fn stored_if_empty(admin: &Admin, queue: &str) -> Result<u64> {
-    let summary = admin.describe_queue(queue).await?.summary;
+    let summary = admin.tools().queue_summary(queue).await?;
     let counts = summary.counts.as_ref();
     let left = counts.map(|it| it.available + it.acquired + it.delayed + it.dead);
     ensure!(left == Some(0), "{summary:?}");

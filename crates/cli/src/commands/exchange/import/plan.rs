@@ -43,13 +43,13 @@ impl Inventory {
         }
         let topics = admin.list_topics(true).await?.topics;
         cluster.topics.extend(topics.into_iter().map(|topic| topic.name));
-        for queue in admin.list_queue_overviews(None).await? {
-            if let Some(own) = queue.summary.topics.first().filter(|_| queue.has_own_topic) {
+        for queue in admin.tools().list_queues(None).await? {
+            if let Some(own) = queue.topics.first().filter(|_| queue.has_own_topic) {
                 cluster.topics.remove(own);
             }
-            let prefix = queue.vhost.map(|name| Vhost::new(&name).prefix().to_owned());
+            let prefix = non_empty(queue.vhost).map(|name| Vhost::new(&name).prefix().to_owned());
             cluster.vhosts.extend(prefix.filter(|prefix| !prefix.is_empty()));
-            cluster.queues.insert(queue.summary.name);
+            cluster.queues.insert(queue.name);
         }
         cluster.is_level_six = admin.describe_cluster().await?.feature_level >= SIXTH.0;
         // The users' root vhosts also concern a file without users.

@@ -13,9 +13,10 @@ use anyhow::Result;
 use clap::Args;
 use futures::future::{join_all, try_join_all};
 use serde::Serialize;
-use tidelog_client::admin::RecordState;
+use tidelog_client::admin::v1::RecordState;
 use tidelog_client::queue::RecordPosition;
 use tidelog_client::{Admin, Client, Message, Worker};
+use tidelog_toolkit::admin::AdminExt as _;
 use tidelog_toolkit::units::duration;
 use tidelog_types::plural;
 use tokio_util::sync::CancellationToken;
@@ -231,8 +232,12 @@ impl Run<'_> {
     /// Says so if a record that was released is dead.
     async fn report_death(&self, position: &RecordPosition) {
         let queue = &self.flags.queue;
-        let status = self.lookups.inspect_record(queue, position).await;
-        if status.is_ok_and(|it| matches!(it.state, RecordState::Dead | RecordState::DeadLetter)) {
+        let status = self
+            .lookups
+            .tools()
+            .inspect_record(queue, &position.clone().into())
+            .await;
+        if status.is_ok_and(|it| matches!(it.state(), RecordState::Dead | RecordState::DeadLetter)) {
             report!("tidelog: record {position} is dead; `tidelog queue dead-letters {queue}` lists it");
         }
     }
@@ -260,14 +265,14 @@ impl Run<'_> {
             if self.running.get() > 0 {
                 continue;
             }
-            let queue = match admin.describe_queue(&self.flags.queue).await {
+            let queue = match admin.tools().describe_queue(&self.flags.queue).await {
                 Ok(queue) => queue,
                 Err(error) if error.is_retriable() => continue,
                 Err(error) => return Err(error.into()),
             };
             // A partition without a leader may have records that are not counted.
             let is_whole = queue.partitions.iter().all(|one| one.high_watermark.is_some());
-            let counts = queue.summary.counts;
+            let counts = queue.summary().counts;
             if is_whole && counts.is_some_and(|it| it.available + it.acquired + it.delayed == 0) {
                 return Ok(());
             }
