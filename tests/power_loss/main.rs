@@ -24,6 +24,7 @@ use tidelog_client::{Client, NewTopic, OffsetAt, Record};
 use tidelog_tests::cluster::{Cluster, READY};
 use tidelog_tests::scenario::in_sync;
 use tidelog_tests::{checkout, wait};
+use tidelog_toolkit::admin::AdminExt as _;
 use tokio::task::JoinHandle;
 
 const TOPIC: &str = "ledger";
@@ -352,6 +353,7 @@ async fn successor_keeps_metadata_lost_by_leaders_disk() -> Result<()> {
     let leader = shimmed
         .client()?
         .admin()
+        .tools()
         .describe_cluster()
         .await?
         .metadata_leader;

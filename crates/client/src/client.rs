@@ -36,7 +36,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// use tidelog_client::Client;
 ///
 /// let client = Client::builder(["localhost:7171"]).client_id("billing").connect().await?;
-/// println!("{:?}", client.admin().describe_cluster().await?);
+/// println!("{:?}", client.admin().list_topics(false).await?);
 /// # Ok(())
 /// # }
 /// ```

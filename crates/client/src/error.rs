@@ -160,7 +160,7 @@ impl Error {
 
     /// Makes the error non-retriable regardless of its code, because retrying is known not to help.
     #[must_use]
-    pub(crate) fn into_final(mut self) -> Self {
+    pub fn into_final(mut self) -> Self {
         self.is_final = true;
         self
     }

@@ -6,8 +6,8 @@
 #![allow(dead_code, reason = "that it compiles is what is tested")]
 
 use tidelog_client::admin::{
-    BrokerDescription, BrokerId, ClusterDescription, ClusterId, CommittedOffset, CreatedTopic, DirectoryId,
-    GroupMember, InvalidName, PartitionIndex, Refusal, TopicDescription, TopicId, TopicListings, TopicName,
+    BrokerId, ClusterId, CommittedOffset, CreatedTopic, DirectoryId, InvalidName, PartitionIndex, Refusal,
+    TopicDescription, TopicId, TopicListings, TopicName, v1,
 };
 use tidelog_client::consumer::{HeaderIter, HeaderView, Headers};
 use tidelog_client::producer::RecordMetadata;
@@ -17,12 +17,12 @@ fn of_client(client: &Client) -> Option<ClusterId> {
     client.cluster_id()
 }
 
-fn of_cluster(cluster: ClusterDescription) -> Option<ClusterId> {
-    cluster.cluster_id
+fn of_cluster(cluster: v1::DescribeClusterResponse) -> Option<ClusterId> {
+    cluster.id()
 }
 
-fn of_broker(broker: &BrokerDescription) -> (Option<DirectoryId>, Option<BrokerId>) {
-    (broker.directory_id, BrokerId::new(broker.broker_id))
+fn of_broker(broker: &v1::BrokerDescription) -> (Option<DirectoryId>, Option<BrokerId>) {
+    (broker.directory(), BrokerId::new(broker.broker_id))
 }
 
 fn of_topics(
@@ -33,12 +33,9 @@ fn of_topics(
     (created.topic_id, listed.topics[0].topic_id, described.topic_id)
 }
 
-fn of_group(
-    member: GroupMember,
-    offset: CommittedOffset,
-) -> (Vec<TopicPartition>, PartitionIndex, TopicName) {
+fn of_group(offset: CommittedOffset) -> (PartitionIndex, TopicName) {
     let TopicPartition { topic, partition } = offset.partition;
-    (member.assigned, partition, topic)
+    (partition, topic)
 }
 
 fn of_records(stored: RecordMetadata, read: ConsumedRecord) -> (TopicName, TopicName, Headers) {

@@ -11,12 +11,12 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use futures::future::{BoxFuture, Shared};
 use parking_lot::Mutex;
-use tidelog_client::admin::v1::{Mirror, QueueSummary};
-use tidelog_client::admin::{ExchangeDescription, PartitionTiers, Policy, TopicDescription};
+use tidelog_client::admin::v1::{ExchangeDescription, Mirror, Policy, QueueSummary};
+use tidelog_client::admin::{PartitionTiers, TopicDescription};
 use tidelog_client::client::ClientBuilder;
 use tidelog_client::{Admin, Client, ErrorCode};
 use tidelog_fair::Party;
-use tidelog_toolkit::admin::AdminExt as _;
+use tidelog_toolkit::admin::{AdminExt as _, ExchangesExt as _};
 use tidelog_toolkit::moves::Survey;
 use tidelog_toolkit::schemas::Decoder;
 use tidelog_toolkit::verdict::{HealthFinding, transactions};
@@ -224,12 +224,12 @@ impl Session {
 
     pub(crate) async fn exchanges(&self) -> tidelog_client::Result<Arc<Vec<ExchangeDescription>>> {
         let routing = self.admin().exchanges("/");
-        self.exchanges.get(|_| routing.list()).await
+        self.exchanges.get(|_| routing.tools().list_exchanges()).await
     }
 
     pub(crate) async fn policies(&self) -> tidelog_client::Result<Arc<Vec<Policy>>> {
         let routing = self.admin().exchanges("/");
-        self.policies.get(|_| routing.policies()).await
+        self.policies.get(|_| routing.tools().policies()).await
     }
 
     /// Returns the findings about hanging transactions, if the user may ask for them.

@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use tidelog_client::admin::v1::{DescribeLoadResponse, GroupLoad};
-use tidelog_client::admin::{
-    BrokerDescription, BrokerReport, ClusterDescription, TopicListing, UnavailablePartition,
+use tidelog_client::admin::TopicListing;
+use tidelog_client::admin::v1::{
+    BrokerDescription, DescribeClusterResponse, DescribeLoadResponse, GroupLoad,
 };
 use tidelog_client::{Admin, Result};
 use tidelog_toolkit::FindingKind;
-use tidelog_toolkit::admin::{AdminExt as _, unknown_partitions};
+use tidelog_toolkit::admin::{AdminExt as _, BrokerReport, unknown_partitions};
 use tidelog_toolkit::lag;
 use tidelog_toolkit::verdict::listeners::{self, Listeners};
 use tidelog_toolkit::verdict::{self, Figures, HealthFinding, Severity, groups, unavailable};
@@ -22,7 +22,7 @@ pub(crate) const BROKER_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// The cluster as one user may see it.
 pub(crate) struct Snapshot {
-    pub(crate) cluster: ClusterDescription,
+    pub(crate) cluster: DescribeClusterResponse,
     /// Sorted by name, without the internal ones.
     pub(crate) topics: Arc<Vec<TopicListing>>,
     loads: HashMap<String, TopicFigures>,
@@ -30,7 +30,7 @@ pub(crate) struct Snapshot {
     pub(crate) groups: Vec<GroupLoad>,
     pub(crate) figures: Figures,
     listeners: Listeners,
-    unavailable: Vec<UnavailablePartition>,
+
     /// Live brokers whose figures are missing.
     pub(crate) brokers_missing: Vec<u32>,
     pub(crate) may_describe_cluster: bool,
@@ -58,7 +58,7 @@ impl TopicFigures {
 
 impl Snapshot {
     pub(crate) async fn make(admin: &Admin, previous: Option<&Self>) -> Result<Self> {
-        let cluster = admin.describe_cluster().await?;
+        let cluster = admin.tools().describe_cluster().await?;
         let unchanged = previous.filter(|previous| previous.cluster.metadata_index == cluster.metadata_index);
         let topics = async {
             match unchanged.filter(|previous| previous.is_settled) {
@@ -75,11 +75,7 @@ impl Snapshot {
             .filter(|broker| broker.alive)
             .cloned()
             .collect();
-        let (topics, unavailable, answers) = tokio::join!(
-            topics,
-            unavailable::list(admin, &cluster),
-            join_all(live.iter().map(|broker| ask(admin, broker)))
-        );
+        let (topics, answers) = tokio::join!(topics, join_all(live.iter().map(|broker| ask(admin, broker))));
         let mut snapshot = Self {
             cluster,
             topics: topics?,
@@ -87,7 +83,6 @@ impl Snapshot {
             groups: Vec::new(),
             figures: Figures::new(),
             listeners: Listeners::new(),
-            unavailable,
             brokers_missing: Vec::new(),
             may_describe_cluster: false,
             down_since_ms: BTreeMap::new(),
@@ -155,7 +150,7 @@ impl Snapshot {
     /// Returns the findings about the cluster, and then those about its groups.
     pub(crate) fn findings(&self) -> Vec<HealthFinding> {
         let mut found = verdict::findings(&self.cluster, &self.figures);
-        unavailable::add_names(&mut found, &self.cluster, &self.unavailable);
+        unavailable::add_names(&mut found, &self.cluster, &self.cluster.unavailable);
         found.extend(listeners::findings(&self.cluster, &self.listeners));
         found.sort_by_key(|finding| finding.severity != Severity::Error);
         for finding in found
@@ -183,7 +178,7 @@ async fn ask(
             .filter(|load| load.broker_id == broker.broker_id)?;
         // A call without the right would be logged as a refusal, every few seconds.
         let figures = if load.may_describe_cluster {
-            admin.broker_report(&broker.address).await.ok()
+            admin.tools().broker_report(&broker.address).await.ok()
         } else {
             None
         };

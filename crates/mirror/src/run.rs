@@ -290,12 +290,12 @@ impl Driver<'_> {
         if news.is_empty() {
             return Ok(news);
         }
-        let (here, has_read): (Offsets, _) = match admin.describe_group(group).await {
+        let (here, has_read): (Offsets, _) = match admin.tools().describe_group(group).await {
             Ok(own) if !own.members.is_empty() => return Ok(Commits::new()),
-            Ok(own) => {
-                let offsets = own.offsets.into_iter().map(|one| (one.partition, one.offset));
-                (offsets.collect(), own.group_epoch > 0)
-            }
+            Ok(own) => (
+                tidelog_toolkit::lag::commits_of(&own).collect(),
+                own.group_epoch > 0,
+            ),
             Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => (Offsets::new(), false),
             Err(error) => return Err(error),
         };
@@ -320,7 +320,7 @@ impl Driver<'_> {
             self.status.lock().ahead.insert(group.to_owned());
         }
         if !commits.is_empty() {
-            admin.commit_copied_offsets(group, commits).await?;
+            admin.tools().commit_copied_offsets(group, commits).await?;
         }
         Ok(news)
     }

@@ -1,7 +1,9 @@
 //! Exchanges and bindings as JSON, and their arguments as users write them.
 
+use crate::admin::arguments_of;
 use serde_json::{Map, Value, json};
-use tidelog_client::admin::{Argument, ExchangeDescription, MessageRoute, Policy, QueueUse};
+use tidelog_client::admin::v1::{DescribeDeclaredQueueResponse, ExchangeDescription, Policy};
+use tidelog_client::admin::{Argument, MessageRoute};
 use tidelog_client::{Arguments, Destination, ExchangeBinding};
 
 /// Parses `NAME=TEXT`, or `NAME:=JSON` for a value of another type.
@@ -71,13 +73,13 @@ fn to_json(argument: &Argument) -> Value {
 
 pub fn exchange_json(one: &ExchangeDescription) -> Value {
     json!({
-        "name": one.exchange.name,
-        "type": one.exchange.kind,
-        "durable": one.exchange.durable,
-        "auto_delete": one.exchange.auto_delete,
-        "internal": one.exchange.internal,
-        "alternate": one.exchange.alternate,
-        "arguments": one.exchange.arguments,
+        "name": one.exchange().name,
+        "type": one.exchange().kind,
+        "durable": one.exchange().durable,
+        "auto_delete": one.exchange().auto_delete,
+        "internal": one.exchange().internal,
+        "alternate": one.exchange().alternate,
+        "arguments": one.exchange().texts(),
         "policy": one.policy,
         "binding_count": one.binding_count,
         "creator": one.creator,
@@ -91,8 +93,8 @@ pub fn policy_json(one: &Policy) -> Value {
         "pattern": one.pattern,
         "apply_to": one.apply_to,
         "priority": one.priority,
-        "definition": arguments_json(&one.definition),
-        "operator": one.is_operator,
+        "definition": arguments_json(&arguments_of(&one.definition)),
+        "operator": one.operator,
         "owner": one.owner,
     })
 }
@@ -124,14 +126,13 @@ pub fn route_json(route: &MessageRoute) -> Value {
 }
 
 /// Returns an object with `declaration` and `consumers`.
-pub fn queue_use_json(queue: &QueueUse) -> Value {
+pub fn queue_use_json(queue: &DescribeDeclaredQueueResponse) -> Value {
     let declaration = queue.declaration.as_ref().map(|one| {
         json!({
             "vhost": queue.vhost,
             "name": one.name,
             "durable": one.durable,
-            "auto_delete": one.auto_delete,
-            "arguments": arguments_json(&one.arguments),
+            "auto_delete": one.auto_delete, "arguments": arguments_json(&arguments_of(&one.arguments)),
         })
     });
     let consumers = queue.consumers.iter().map(|one| {

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
-use crate::admin::{progress_of, unknown_partitions};
+use crate::admin::{partitions_in, progress_of, unknown_partitions};
 use futures::StreamExt;
 use serde::Serialize;
-use tidelog_client::admin::v1::{GroupLoad, TopicLag};
-use tidelog_client::admin::{PartitionOffset, WholeGroup};
+use tidelog_client::admin::v1::{DescribeGroupResponse, GroupLoad, TopicLag};
+use tidelog_client::admin::{PartitionIndex, PartitionOffset};
 use tidelog_client::{Admin, OffsetAt, TopicPartition};
 use tidelog_types::{GroupLag, SkipCounts};
 
@@ -71,10 +71,11 @@ pub struct Progress {
 
 /// Returns the progress in each of [`partitions_of`] the group. `readable` must be newer than the
 /// group's description.
-pub fn progress(group: &WholeGroup, readable: &BTreeMap<TopicPartition, Range<u64>>) -> Vec<Progress> {
-    let commits = (group.description.offsets)
-        .iter()
-        .map(|commit| (&commit.partition, commit.offset));
+pub fn progress(
+    group: &DescribeGroupResponse,
+    readable: &BTreeMap<TopicPartition, Range<u64>>,
+) -> Vec<Progress> {
+    let commits = commits_of(group);
     let commits: BTreeMap<_, _> = commits.collect();
     let of = |partition: TopicPartition| {
         let (committed, readable) = (commits.get(&partition).copied(), readable.get(&partition));
@@ -92,21 +93,27 @@ pub fn progress(group: &WholeGroup, readable: &BTreeMap<TopicPartition, Range<u6
 }
 
 /// Returns the sorted list of the partitions that a group reads.
-pub fn partitions_of(group: &WholeGroup) -> Vec<TopicPartition> {
-    let committed = group.description.offsets.iter().map(|offset| &offset.partition);
+pub fn partitions_of(group: &DescribeGroupResponse) -> Vec<TopicPartition> {
     let owned = group
-        .description
         .members
         .iter()
-        .flat_map(|member| &member.assigned);
-    let mut all: Vec<TopicPartition> = committed
+        .flat_map(|member| partitions_in(&member.assigned));
+    let committed = commits_of(group).map(|(partition, _)| partition);
+    let mut all: Vec<_> = committed
         .chain(owned)
-        .chain(&group.uncommitted)
-        .cloned()
+        .chain(partitions_in(&group.uncommitted))
         .collect();
     all.sort_unstable();
     all.dedup();
     all
+}
+
+/// Returns a group's committed offsets.
+pub fn commits_of(group: &DescribeGroupResponse) -> impl Iterator<Item = (TopicPartition, u64)> {
+    group.offsets.iter().filter_map(|commit| {
+        let (topic, partition) = (commit.topic.parse().ok()?, PartitionIndex(commit.partition));
+        Some((TopicPartition { topic, partition }, commit.offset))
+    })
 }
 
 /// Adds up lags. The sum is unknown if it would be 0 while a part is unknown.

@@ -6,8 +6,9 @@ use std::time::Duration;
 use crate::admin::AdminExt as _;
 use futures::StreamExt as _;
 use serde::Serialize;
-use tidelog_client::admin::ClusterDescription;
-use tidelog_client::admin::v1::{CopyState, ListPlacementsResponse, PartitionMove, Placement};
+use tidelog_client::admin::v1::{
+    CopyState, DescribeClusterResponse, ListPlacementsResponse, PartitionMove, Placement,
+};
 use tidelog_client::{Admin, Error, ErrorCode, ErrorKind};
 use tidelog_types::sickness::Stage;
 
@@ -18,7 +19,7 @@ const MAX_CONCURRENT_REQUESTS: usize = 16;
 /// The placements of the newest metadata, with what each broker holds of them.
 #[derive(Debug, Clone)]
 pub struct Survey {
-    pub cluster: ClusterDescription,
+    pub cluster: DescribeClusterResponse,
     /// The view of the broker with the newest metadata.
     pub newest: ListPlacementsResponse,
     /// The broker that is severely sick. It joins no ISR, so no move to it can end.
@@ -82,7 +83,10 @@ pub struct RetiringBroker {
 impl Survey {
     /// Asks the brokers that are alive. Fails if none responds.
     pub async fn take(admin: &Admin, moving_only: bool) -> Result<Self, Error> {
-        let (cluster, quick) = (admin.describe_cluster().await?, admin.clone().timeout(TIMEOUT));
+        let (cluster, quick) = (
+            admin.tools().describe_cluster().await?,
+            admin.clone().timeout(TIMEOUT),
+        );
         let brokers = cluster
             .brokers
             .iter()
@@ -110,11 +114,19 @@ impl Survey {
             .brokers
             .iter()
             .find(|broker| broker.broker_id == id)?;
-        let (sick, mark) = admin.broker_report(&broker.address).await.ok()?.sick_broker?;
+        let (sick, mark) = admin
+            .tools()
+            .broker_report(&broker.address)
+            .await
+            .ok()?
+            .sick_broker?;
         (mark.stage == Stage::Severe).then_some(sick)
     }
 
-    fn of(cluster: ClusterDescription, views: impl Iterator<Item = ListPlacementsResponse>) -> Option<Self> {
+    fn of(
+        cluster: DescribeClusterResponse,
+        views: impl Iterator<Item = ListPlacementsResponse>,
+    ) -> Option<Self> {
         let (mut replicas, mut rooms) = (BTreeMap::new(), BTreeMap::new());
         let views = views.inspect(|view| {
             let broker = view.answered_by.as_ref().map_or(0, |standing| standing.broker_id);

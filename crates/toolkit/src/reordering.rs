@@ -7,11 +7,12 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use crate::admin::AdminExt as _;
+use crate::admin::{AdminExt as _, each_partition};
 use futures::future::try_join_all;
 use futures::{StreamExt, TryStreamExt};
 use serde::Serialize;
-use tidelog_client::admin::{PartitionIndex, TopicName, WholeGroup};
+use tidelog_client::admin::v1::DescribeGroupResponse;
+use tidelog_client::admin::{PartitionIndex, TopicName};
 use tidelog_client::{Admin, ErrorCode};
 use tidelog_types::{GroupLag, Printable, plural};
 
@@ -72,7 +73,7 @@ type Commits = BTreeMap<PartitionIndex, u64>;
 
 async fn lagging(admin: &Admin, topic: &TopicName) -> Result<Vec<LaggingGroup>, String> {
     let reads = futures::stream::iter(possible_readers(admin, topic).await?).map(|group| async move {
-        match admin.describe_whole_group(&group).await {
+        match admin.tools().describe_group(&group).await {
             Ok(described) => Ok(commits_in(&described, topic).map(|commits| (group, commits))),
             Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => Ok(None),
             Err(error) => Err(format!(
@@ -110,6 +111,7 @@ async fn lagging(admin: &Admin, topic: &TopicName) -> Result<Vec<LaggingGroup>, 
 /// select them, because those are up to a second old, and leave out silent leaders.
 async fn possible_readers(admin: &Admin, topic: &TopicName) -> Result<BTreeSet<String>, String> {
     let cluster = admin
+        .tools()
         .describe_cluster()
         .await
         .map_err(|error| error.to_string())?;
@@ -142,15 +144,14 @@ async fn possible_readers(admin: &Admin, topic: &TopicName) -> Result<BTreeSet<S
 }
 
 /// Returns `None` if the group does not read the topic.
-fn commits_in(group: &WholeGroup, topic: &TopicName) -> Option<Commits> {
+fn commits_in(group: &DescribeGroupResponse, topic: &TopicName) -> Option<Commits> {
     let commits = group
-        .description
         .offsets
         .iter()
-        .filter(|commit| commit.partition.topic == *topic);
+        .filter(|commit| commit.topic == topic.as_str());
     let commits: Commits = commits
-        .map(|commit| (commit.partition.partition, commit.offset))
+        .map(|commit| (PartitionIndex(commit.partition), commit.offset))
         .collect();
-    let mut uncommitted = group.uncommitted.iter();
-    (!commits.is_empty() || uncommitted.any(|partition| partition.topic == *topic)).then_some(commits)
+    let mut uncommitted = each_partition(&group.uncommitted);
+    (!commits.is_empty() || uncommitted.any(|(name, _)| name == topic.as_str())).then_some(commits)
 }

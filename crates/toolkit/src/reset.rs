@@ -13,6 +13,7 @@ use std::fmt;
 use std::ops::Range;
 use std::str::FromStr;
 
+use crate::admin::AdminExt as _;
 use tidelog_client::admin::{CommittedOffset, TopicId};
 use tidelog_client::consumer::OffsetAndMetadata;
 use tidelog_client::{Admin, ErrorCode, OffsetAt, TopicPartition};
@@ -84,7 +85,7 @@ pub type Positions = BTreeMap<TopicPartition, Option<CommittedOffset>>;
 
 /// Returns a group's positions. A group that does not exist has none.
 pub async fn positions(admin: &Admin, group: &str) -> tidelog_client::Result<Positions> {
-    match admin.group_positions(group).await {
+    match admin.tools().group_positions(group).await {
         Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => Ok(Positions::new()),
         positions => positions,
     }

@@ -13,12 +13,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::Serialize;
-use tidelog_client::admin::v1::BrokerStanding;
-use tidelog_client::admin::{BrokerReport, ClusterDescription, TopicListing};
+use tidelog_client::admin::TopicListing;
+use tidelog_client::admin::v1::{BrokerStanding, DescribeClusterResponse};
 use tidelog_types::advice::{Explanation, HasAdvice};
 use tidelog_types::{Trouble, TroubleKind, plural};
 
 use crate::FindingKind;
+use crate::admin::BrokerReport;
 
 /// Each broker's description of itself, by id.
 pub type Figures = BTreeMap<u32, BrokerReport>;
@@ -98,7 +99,7 @@ const MAX_NAMES: usize = 5;
 const MAJORITY: &str = "Check that a majority of the metadata voters are running and can reach each other.";
 
 /// Returns all that needs attention, errors first.
-pub fn findings(cluster: &ClusterDescription, figures: &Figures) -> Vec<HealthFinding> {
+pub fn findings(cluster: &DescribeClusterResponse, figures: &Figures) -> Vec<HealthFinding> {
     if let Some((why, standing)) = stale(cluster.answered_by.as_ref()).zip(cluster.answered_by.as_ref()) {
         // The rest of that broker's response may be out of date, so it is not judged.
         let title = format!("Broker {} has lost contact with its cluster", standing.broker_id);
@@ -111,7 +112,7 @@ pub fn findings(cluster: &ClusterDescription, figures: &Figures) -> Vec<HealthFi
         ];
     }
     let mut found = Vec::new();
-    if cluster.metadata_leader.is_none() {
+    if cluster.leader().is_none() {
         let (title, effect) = (
             "There is no metadata leader",
             "Topics cannot be changed, and partition leaders cannot be elected.",
@@ -142,11 +143,8 @@ pub fn findings(cluster: &ClusterDescription, figures: &Figures) -> Vec<HealthFi
 }
 
 /// Returns the metadata leader's report on the replicas of a broker that is down.
-pub fn replacement(cluster: &ClusterDescription, figures: &Figures, broker: u32) -> Option<Explanation> {
-    let report = figures
-        .get(&cluster.metadata_leader?)?
-        .replacements
-        .get(&broker)?;
+pub fn replacement(cluster: &DescribeClusterResponse, figures: &Figures, broker: u32) -> Option<Explanation> {
+    let report = figures.get(&cluster.leader()?)?.replacements.get(&broker)?;
     let advice = format!(
         "{}. If broker {broker} will not return, run `tidelog cluster decommission {broker}`",
         report.advice()
@@ -242,7 +240,7 @@ fn as_warning(id: u32, Trouble { kind, message }: &Trouble) -> HealthFinding {
     HealthFinding::warning(name, title, sentence(&message.fact()), sentence(action)).of_broker(id)
 }
 
-fn absent_brokers(cluster: &ClusterDescription) -> impl Iterator<Item = HealthFinding> {
+fn absent_brokers(cluster: &DescribeClusterResponse) -> impl Iterator<Item = HealthFinding> {
     let dead = cluster
         .brokers
         .iter()
@@ -275,7 +273,7 @@ fn absent_brokers(cluster: &ClusterDescription) -> impl Iterator<Item = HealthFi
     }))
 }
 
-fn partitions(cluster: &ClusterDescription) -> impl Iterator<Item = HealthFinding> {
+fn partitions(cluster: &DescribeClusterResponse) -> impl Iterator<Item = HealthFinding> {
     let are_all_up = cluster.brokers.iter().all(|broker| broker.alive);
     let action = move |kind| match kind {
         _ if !are_all_up => "This resolves when the brokers are running again and have caught up.",
@@ -325,7 +323,7 @@ fn partitions(cluster: &ClusterDescription) -> impl Iterator<Item = HealthFindin
         })
 }
 
-fn ailing_brokers(cluster: &ClusterDescription, figures: &Figures) -> Vec<HealthFinding> {
+fn ailing_brokers(cluster: &DescribeClusterResponse, figures: &Figures) -> Vec<HealthFinding> {
     let mut found = Vec::new();
     for broker in cluster.brokers.iter().filter(|broker| broker.alive) {
         let id = broker.broker_id;
@@ -372,7 +370,7 @@ fn ailing_brokers(cluster: &ClusterDescription, figures: &Figures) -> Vec<Health
 }
 
 /// Returns the worst that is true of the cluster, in one or two sentences.
-pub fn headline(cluster: &ClusterDescription, findings: &[HealthFinding]) -> String {
+pub fn headline(cluster: &DescribeClusterResponse, findings: &[HealthFinding]) -> String {
     if let Some(standing) = cluster.answered_by.as_ref().filter(|standing| standing.stale) {
         return format!(
             "Broker {} has lost contact with the cluster. Its information may be out of date.",
@@ -382,10 +380,10 @@ pub fn headline(cluster: &ClusterDescription, findings: &[HealthFinding]) -> Str
     let partitions = |count: u32| counted(count.into(), "partition");
     let has = |kind| findings.iter().any(|finding| finding.name == kind);
     match cluster {
-        ClusterDescription {
+        DescribeClusterResponse {
             offline: count @ 1.., ..
         } => format!("{} cannot be read or written.", partitions(*count)),
-        ClusterDescription {
+        DescribeClusterResponse {
             under_min_isr: count @ 1..,
             ..
         } => format!("{} cannot be written.", partitions(*count)),
@@ -401,7 +399,7 @@ pub fn headline(cluster: &ClusterDescription, findings: &[HealthFinding]) -> Str
         _ if has(FindingKind::BucketStopped) || has(FindingKind::BucketFails) => {
             "Records in the bucket may be out of reach.".to_owned()
         }
-        ClusterDescription {
+        DescribeClusterResponse {
             under_replicated: 1..,
             ..
         } => "All data is available, with fewer replicas.".to_owned(),
@@ -465,7 +463,7 @@ fn rounded(since: Duration) -> String {
 }
 
 /// Returns a warning if one broker's failure stops a cluster that could have three voters.
-pub fn lone_voter(cluster: &ClusterDescription) -> Option<String> {
+pub fn lone_voter(cluster: &DescribeClusterResponse) -> Option<String> {
     let voters: Vec<_> = cluster.brokers.iter().filter(|broker| broker.voter).collect();
     let is_lone = voters.len() + cluster.missing_voters.len() == 1 && cluster.brokers.len() >= 3;
     voters.first().filter(|_| is_lone).map(|voter| {
@@ -478,7 +476,7 @@ pub fn lone_voter(cluster: &ClusterDescription) -> Option<String> {
 }
 
 /// Returns a warning if the state of groups and queues has one copy in a cluster that has grown.
-pub fn lone_state(cluster: &ClusterDescription, topics: &[TopicListing]) -> Option<String> {
+pub fn lone_state(cluster: &DescribeClusterResponse, topics: &[TopicListing]) -> Option<String> {
     let is_lone = |topic: &&TopicListing| topic.internal && topic.replication_factor == 1;
     let names: Vec<_> = topics.iter().filter(is_lone).map(|topic| &*topic.name).collect();
     (cluster.brokers.len() > 1 && !names.is_empty()).then(|| {
@@ -492,25 +490,25 @@ pub fn lone_state(cluster: &ClusterDescription, topics: &[TopicListing]) -> Opti
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use tidelog_client::admin::BrokerDescription;
+    use tidelog_client::admin::v1::BrokerDescription;
 
     use super::*;
 
-    pub(crate) fn cluster() -> ClusterDescription {
+    pub(crate) fn cluster() -> DescribeClusterResponse {
         let broker = |broker_id| BrokerDescription {
             broker_id,
             alive: true,
             address: format!("broker-{broker_id}:7171"),
-            directory_id: None,
+
             broker_epoch: 1,
             voter: true,
             leaders: 2,
             replicas: 6,
             slow_disk: false,
+            ..Default::default()
         };
-        ClusterDescription {
-            cluster_id: None,
-            metadata_leader: Some(1),
+        DescribeClusterResponse {
+            metadata_leader: 1,
             metadata_term: 1,
             metadata_index: 9,
             brokers: (1..=3).map(broker).collect(),
@@ -520,6 +518,7 @@ pub(crate) mod tests {
             answered_by: None,
             missing_voters: Vec::new(),
             feature_level: 3,
+            ..Default::default()
         }
     }
 
@@ -536,7 +535,7 @@ pub(crate) mod tests {
     #[test]
     fn headline_is_the_worst_that_is_true() {
         let mut cluster = cluster();
-        let mut after = |change: fn(&mut ClusterDescription)| {
+        let mut after = |change: fn(&mut DescribeClusterResponse)| {
             change(&mut cluster);
             headline(&cluster, &findings(&cluster, &Figures::new()))
         };
@@ -605,7 +604,7 @@ pub(crate) mod tests {
     #[test]
     fn missing_listener_is_an_error_only_while_it_is_used() {
         let mut cluster = cluster();
-        let judge = |cluster: &ClusterDescription, open| {
+        let judge = |cluster: &DescribeClusterResponse, open| {
             let own = |all: &[(&str, u64)]| {
                 all.iter()
                     .map(|(name, open)| ((*name).to_owned(), *open))

@@ -6,9 +6,9 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
-use tidelog_client::admin::{Argument, ConfigChange, Policy, v1};
+use tidelog_client::admin::{Argument, v1};
 use tidelog_client::{NewQueue, NewTopic, OffsetAt, Record};
-use tidelog_toolkit::admin::AdminExt as _;
+use tidelog_toolkit::admin::{AdminExt as _, ExchangesExt as _, new_policy, topic_settings};
 
 use super::declared;
 use super::row::{End, Row, Shape, pairs};
@@ -144,7 +144,11 @@ impl State {
                 format!("{}{number}", self.prefix),
                 partitions.iter().map(|id| (id.clone(), 99)),
             );
-            site.client.admin().commit_group_offsets(&group, offsets).await?;
+            site.client
+                .admin()
+                .tools()
+                .commit_group_offsets(&group, offsets)
+                .await?;
             if number % 10 != 1 {
                 return Ok(None);
             }
@@ -188,8 +192,8 @@ impl State {
             .await?;
         } else if self.row.shape == Shape::Policy {
             let definition = [("expires".to_owned(), Argument::Integer(1000))].into();
-            let policy = Policy::new(&self.prefix, format!("^{}q", self.prefix), definition);
-            admin.exchanges("/").set_policy(&policy).await?;
+            let policy = new_policy(&self.prefix, format!("^{}q", self.prefix), definition);
+            admin.exchanges("/").tools().set_policy(&policy).await?;
         } else if self.row.due_configs.starts_with("share.") {
             let change = pairs(self.row.due_configs).map(|(key, value)| (key.to_owned(), value.to_owned()));
             let change = v1::AlterQueueRequest {
@@ -201,10 +205,9 @@ impl State {
             })
             .await?;
         } else if !self.row.due_configs.is_empty() {
-            let change = pairs(self.row.due_configs)
-                .fold(ConfigChange::default(), |all, (key, value)| all.set(key, value));
+            let change = topic_settings(pairs(self.row.due_configs));
             each(&self.topics, async |topic| {
-                admin.alter_topic_configs(topic, change.clone()).await
+                admin.tools().alter_topic_configs(topic, change.clone()).await
             })
             .await?;
         }
@@ -264,10 +267,11 @@ impl State {
                 names.extend(
                     admin
                         .exchanges("/")
-                        .list()
+                        .tools()
+                        .list_exchanges()
                         .await?
                         .into_iter()
-                        .map(|one| one.exchange.name),
+                        .map(|one| one.exchange().name.clone()),
                 );
                 names.retain(|name| name.starts_with(&self.prefix) && *name != self.prefix);
                 ensure!(names.is_empty(), "{} names are left", names.len());

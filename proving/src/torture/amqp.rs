@@ -14,13 +14,13 @@ use anyhow::{Context, Error, Result, anyhow, ensure};
 use parking_lot::Mutex;
 use tidelog_amqp::ReplyCode;
 use tidelog_client::Client;
-use tidelog_client::admin::ConfigChange;
 use tidelog_tests::amqp::client::{AmqpClient, Closure, Login};
 use tidelog_tests::amqp::methods::{Flag, ack, bind, consume, declare, exchange, prefetch, requeue, text};
 use tidelog_tests::amqp::{address, stored_bodies};
 use tidelog_tests::cluster::Cluster;
 use tidelog_tests::retry::{TIMEOUT, insist};
 use tidelog_tests::secure;
+use tidelog_toolkit::admin::{AdminExt as _, topic_settings};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -80,8 +80,11 @@ impl AmqpLoad {
                 .call_all([declare(queue, Flag::Durable), bind(EXCHANGE, queue, "")])
                 .await?;
             // The last check reads the whole log, so a full disk must spare the finished messages.
-            let kept = ConfigChange::default().set("retention.ms", "-1");
-            insist("keeping a log", || admin.alter_topic_configs(queue, kept.clone())).await?;
+            let kept = topic_settings([("retention.ms", "-1")]);
+            insist("keeping a log", || {
+                admin.tools().alter_topic_configs(queue, kept.clone())
+            })
+            .await?;
         }
         client.call_all(ends::topology()).await?;
         client.call_all(relay::topology()).await?;

@@ -9,11 +9,11 @@ use anyhow::{Context, Result};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use tidelog_client::Client;
-use tidelog_client::admin::ConfigChange;
 use tidelog_tests::bucket::{Garage, Proxy, Store, StoreFault};
 use tidelog_tests::cluster::Broker;
 use tidelog_tests::retry::{TIMEOUT, insist};
 use tidelog_tests::{python, wait};
+use tidelog_toolkit::admin::{AdminExt as _, topic_settings};
 use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
@@ -125,13 +125,11 @@ impl FaultyBucket {
 /// Gives [`CONFIGS`] to the topics of all loads. The changing topic is created with its own.
 pub(super) async fn evict_early(client: &Client) -> Result<()> {
     let admin = client.admin();
-    let change = CONFIGS
-        .into_iter()
-        .fold(ConfigChange::default(), |all, (name, value)| all.set(name, value));
+    let change = topic_settings(CONFIGS);
     for topic in admin.list_topics(false).await?.topics {
         if topic.name != changes::TOPIC {
             insist("setting local retention", || {
-                admin.alter_topic_configs(&topic.name, change.clone())
+                admin.tools().alter_topic_configs(&topic.name, change.clone())
             })
             .await?;
         }

@@ -16,6 +16,7 @@ use tidelog_client::{Client, NewTopic, OffsetAt, Record};
 use tidelog_tests::cluster::{Broker, Cluster, READY};
 use tidelog_tests::disks::{SlowDisks, log_files};
 use tidelog_tests::{replicas, wait};
+use tidelog_toolkit::admin::AdminExt as _;
 
 use super::BROKERS;
 
@@ -186,7 +187,11 @@ fn flip(broker: &Broker, value: &[u8], (at, mask): (usize, u8)) -> Result<()> {
 /// Replaces a broker's directory if the broker reports damage, and otherwise restarts it. It
 /// reports none if it never read the files, or if its start has refused them already.
 pub(super) async fn mend_unreadable(broker: &mut Broker, client: &Client) -> Result<()> {
-    let figures = client.admin().describe_broker(&broker.client_address()).await?;
+    let figures = client
+        .admin()
+        .tools()
+        .describe_broker(&broker.client_address())
+        .await?;
     broker.stop().await?;
     if figures
         .troubles
@@ -213,7 +218,7 @@ pub(super) async fn replace_directory(broker: &mut Broker) -> Result<()> {
 
 pub(super) async fn wait_replicated(client: &Client) -> Result<()> {
     wait::until("no partition to be under-replicated", REPLICATED, async || {
-        let cluster = client.admin().describe_cluster().await?;
+        let cluster = client.admin().tools().describe_cluster().await?;
         let is_current = cluster.answered_by.is_some_and(|broker| !broker.stale);
         let is_whole = cluster.brokers.iter().all(|broker| broker.alive);
         let behind = cluster.under_replicated + cluster.offline;

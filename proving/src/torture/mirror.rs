@@ -151,7 +151,7 @@ async fn write(client: Client, stop: CancellationToken) -> Result<()> {
             transaction.commit().await?;
         }
         let commit = (partitions[own as usize].clone(), plain.offset);
-        admin.commit_group_offsets(NAME, [commit]).await?;
+        admin.tools().commit_group_offsets(NAME, [commit]).await?;
     }
     Ok(())
 }

@@ -473,7 +473,10 @@ impl Nemesis {
 
     async fn cut_member(&self, client: &Client, random: &mut StdRng) -> Result<()> {
         let admin = client.admin();
-        let coordinator = insist("finding the coordinator", || admin.group_coordinator(GROUP)).await?;
+        let coordinator = insist("finding the coordinator", || {
+            admin.tools().group_coordinator(GROUP)
+        })
+        .await?;
         let coordinator = coordinator.context("the group has no coordinator")?;
         let outage = if random.random() {
             Outage::Reset

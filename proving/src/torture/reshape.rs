@@ -15,7 +15,7 @@ use super::{BROKERS, TOPIC, keys};
 const TIMEOUT: Duration = Duration::from_mins(5);
 
 pub(super) async fn placements(client: &Client) -> Result<ListPlacementsResponse> {
-    let cluster = client.admin().describe_cluster().await?;
+    let cluster = client.admin().tools().describe_cluster().await?;
     let broker = cluster.brokers.iter().find(|broker| broker.alive);
     let address = &broker.context("no broker is alive")?.address;
     Ok(client.admin().tools().list_placements(address, false).await?)

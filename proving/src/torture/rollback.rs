@@ -14,6 +14,7 @@ use tidelog_client::{Client, NewTopic};
 use tidelog_tests::cluster::{Cluster, READY};
 use tidelog_tests::scenario::in_sync;
 use tidelog_tests::wait;
+use tidelog_toolkit::admin::AdminExt as _;
 
 use super::BROKERS;
 
@@ -30,7 +31,7 @@ impl Rollback {
     pub(super) async fn prepare(cluster: &mut Cluster, client: &Client) -> Result<Self> {
         let admin = client.admin();
         let leader = wait::until("a metadata leader", READY, async || {
-            let leader = admin.describe_cluster().await?.metadata_leader;
+            let leader = admin.tools().describe_cluster().await?.leader();
             leader.context("nobody leads")
         })
         .await?;

@@ -17,6 +17,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::{Encodable, StrBytes};
 use tidelog_client::{Admin, Client, Consumer, NewTopic, OffsetReset, Record};
+use tidelog_toolkit::admin::{AdminExt as _, partitions_in};
 use tokio::time::timeout;
 
 use super::PASSWORD;
@@ -95,7 +96,7 @@ async fn commit_as_classic(
     admin: &Admin,
     group: &'static str,
 ) -> Result<(KafkaClient, StrBytes)> {
-    let coordinator = admin.group_coordinator(group).await?.broker_id;
+    let coordinator = admin.tools().group_coordinator(group).await?.broker_id;
     let broker = cluster.brokers().iter().find(|broker| broker.id == coordinator);
     let address = kafka::address(broker.context("the coordinator")?)?;
     let mut connection = KafkaClient::connect(&address).await?;
@@ -157,9 +158,14 @@ fn versioned(message: &impl Encodable) -> Result<Bytes> {
 
 /// Returns one line for each classic member. A member with a lease is removed too soon for that.
 pub(super) async fn facts(admin: &Admin) -> Result<Vec<String>> {
-    let members = admin.describe_group(CLASSIC_GROUP).await?.members.into_iter();
+    let members = admin
+        .tools()
+        .describe_group(CLASSIC_GROUP)
+        .await?
+        .members
+        .into_iter();
     let lines = members.map(|one| {
-        let assigned: Vec<_> = one.assigned.iter().map(ToString::to_string).collect();
+        let assigned: Vec<_> = partitions_in(&one.assigned).map(|it| it.to_string()).collect();
         format!("member {CLASSIC_GROUP} {} {assigned:?}", one.member_id)
     });
     Ok(lines.collect())

@@ -44,7 +44,7 @@ impl Inventory {
         for listed in admin.list_topics(false).await?.topics {
             topics.insert(listed.name.clone(), topic(admin, &listed.name).await?);
         }
-        let cluster = admin.describe_cluster().await?.cluster_id;
+        let cluster = admin.tools().describe_cluster().await?.id();
         let mut facts: Vec<_> = cluster.iter().map(|id| format!("cluster {id}")).collect();
         for group in admin.list_groups().await?.groups {
             for found in admin.group_offsets(&group.group_id).await? {

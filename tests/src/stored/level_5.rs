@@ -6,9 +6,9 @@ use anyhow::{Result, ensure};
 use serde_json::json;
 use tidelog_amqp::method::Bind;
 use tidelog_amqp::{Content, Method, Properties, Value};
-use tidelog_client::admin::BindingEnd;
+use tidelog_client::admin::v1::list_bindings_request::End;
 use tidelog_client::{Admin, Client, NewTopic, Record};
-use tidelog_toolkit::admin::{AdminExt as _, non_empty};
+use tidelog_toolkit::admin::{AdminExt as _, ExchangesExt as _, arguments_of, non_empty};
 
 use super::{BROKERS, BUCKET, BUCKET_KEY, PASSWORD, serve_level_5};
 use crate::amqp::client::{AmqpClient, Login};
@@ -201,14 +201,14 @@ pub fn message(body: &str, priority: u8, expiration_ms: &str) -> Content {
 /// Returns one line for each exchange, binding, declaration and owner of a queue.
 pub(super) async fn facts(admin: &Admin) -> Result<Vec<String>> {
     let (routing, mut facts) = (admin.exchanges("/"), Vec::new());
-    for listed in routing.list().await? {
-        let one = listed.exchange;
+    for listed in routing.tools().list_exchanges().await? {
+        let one = listed.exchange();
         let flags = [one.durable, one.auto_delete, one.internal];
         facts.push(format!(
             "exchange {} {} {flags:?} {:?} {:?}",
             one.name, one.kind, one.alternate, listed.creator
         ));
-        for one in routing.bindings(BindingEnd::Exchange(&one.name)).await? {
+        for one in routing.tools().bindings(End::Exchange(one.name.clone())).await? {
             facts.push(format!(
                 "binding {} {:?} {:?} {:?} {:?}",
                 one.source, one.destination, one.key, one.arguments, one.creator
@@ -221,11 +221,15 @@ pub(super) async fn facts(admin: &Admin) -> Result<Vec<String>> {
             "owner {name} {:?}",
             non_empty(admin.tools().describe_queue(&name).await?.owner)
         ));
-        let found = routing.queue_use(&name).await?;
+        let found = routing.tools().queue_use(&name).await?;
         facts.extend(found.declaration.map(|one| {
             format!(
                 "declaration {name} {} {:?} {} {} {:?}",
-                found.vhost, one.name, one.durable, one.auto_delete, one.arguments
+                found.vhost,
+                one.name,
+                one.durable,
+                one.auto_delete,
+                arguments_of(&one.arguments)
             )
         }));
     }

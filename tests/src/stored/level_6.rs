@@ -9,7 +9,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::json;
 use tidelog_amqp::{Content, Properties, Value};
 use tidelog_client::{Admin, Client, Consumer, NewTopic, Record};
-use tidelog_toolkit::admin::{AdminExt as _, non_empty};
+use tidelog_toolkit::admin::{AdminExt as _, ExchangesExt as _, arguments_of, non_empty};
 
 use super::{ClientSecrets, PASSWORD, groups};
 use crate::amqp::client::{AmqpClient, Login};
@@ -226,22 +226,22 @@ pub(super) async fn facts(admin: &Admin) -> Result<Vec<String>> {
             one.name, one.source_topic_id, one.is_promoted, one.promoted_ends
         ));
     }
-    for one in routing.policies().await? {
+    for one in routing.tools().policies().await? {
         facts.push(format!(
             "policy {} {} {} {} {} {} {:?} {:?}",
             one.vhost,
             one.name,
-            one.is_operator,
+            one.operator,
             one.pattern,
             one.apply_to,
             one.priority,
-            one.definition,
+            arguments_of(&one.definition),
             one.owner
         ));
     }
-    for listed in routing.list().await? {
-        let one = listed.exchange;
-        facts.push(format!("arguments {} {:?}", one.name, one.arguments));
+    for listed in routing.tools().list_exchanges().await? {
+        let one = listed.exchange();
+        facts.push(format!("arguments {} {:?}", one.name, one.texts()));
     }
     for one in admin.tools().list_users().await? {
         let (name, is_imported) = (one.user, one.has_imported_password);

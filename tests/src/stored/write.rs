@@ -42,7 +42,7 @@ pub async fn write(revision: &str) -> Result<()> {
     cluster.wait_ready(READY).await?;
     let client = Client::builder(cluster.bootstrap()).connect().await?;
     let admin = client.admin();
-    let level = admin.describe_cluster().await?.feature_level.max(1);
+    let level = admin.tools().describe_cluster().await?.feature_level.max(1);
 
     let forever = |name| NewTopic::new(name).partitions(3).config("retention.ms", "-1");
     let orders = forever("orders").config("max.message.bytes", "2000000");
@@ -69,7 +69,7 @@ pub async fn write(revision: &str) -> Result<()> {
     client.producer().build().await?.send(large).await?;
     for (group, offset) in [("billing", 7), ("billing", 11), ("größe", 3)] {
         let offsets = (0..3).map(|index| (partition("orders", index), offset + u64::from(index)));
-        admin.commit_group_offsets(group, offsets).await?;
+        admin.tools().commit_group_offsets(group, offsets).await?;
     }
     let deleted = if level >= 2 {
         Some(write_level_2(&client).await?)

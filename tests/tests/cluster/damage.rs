@@ -11,11 +11,11 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use rustix::process::Signal;
-use tidelog_client::admin::ConfigChange;
 use tidelog_client::{Client, NewTopic, OffsetAt, Record};
 use tidelog_tests::cluster::{Broker, Cluster, READY, http_get};
 use tidelog_tests::program::Program;
 use tidelog_tests::{replicas, wait};
+use tidelog_toolkit::admin::{AdminExt as _, topic_settings};
 use tidelog_types::{DirectoryId, ErrorCode};
 
 const TOPIC: &str = "records";
@@ -73,10 +73,10 @@ fn flip_in_frame(data_dir: &Path, number: u64) -> Result<PathBuf> {
 }
 
 async fn directory_of(client: &Client, id: u32) -> Result<DirectoryId> {
-    let cluster = client.admin().describe_cluster().await?;
+    let cluster = client.admin().tools().describe_cluster().await?;
     let broker = cluster.brokers.iter().find(|broker| broker.broker_id == id);
     broker
-        .and_then(|broker| broker.directory_id)
+        .and_then(|broker| broker.directory())
         .with_context(|| format!("broker {id} has no directory: {:?}", cluster.brokers))
 }
 
@@ -249,11 +249,16 @@ async fn metric_reports_damaged_uncompactable_log() -> Result<()> {
     broker.start()?;
     broker.wait_ready(READY).await?;
 
-    let compacted = ConfigChange::default().set("cleanup.policy", "compact");
-    let compacted = compacted
-        .set("min.cleanable.dirty.ratio", "0")
-        .set("min.compaction.lag.ms", "0");
-    client.admin().alter_topic_configs(TOPIC, compacted).await?;
+    let compacted = topic_settings([
+        ("cleanup.policy", "compact"),
+        ("min.cleanable.dirty.ratio", "0"),
+        ("min.compaction.lag.ms", "0"),
+    ]);
+    client
+        .admin()
+        .tools()
+        .alter_topic_configs(TOPIC, compacted)
+        .await?;
     let max_bytes = (KEYS + 2) * VALUE_BYTES as u64;
     all_are_compacted_but(&cluster, Some(damaged), max_bytes).await?;
 

@@ -8,6 +8,7 @@ use anyhow::{Context, Result, bail, ensure};
 use tidelog_client::{Client, NewTopic, OffsetAt, Record};
 use tidelog_tests::cluster::Cluster;
 use tidelog_tests::program::examples;
+use tidelog_toolkit::admin::AdminExt as _;
 use tokio::io::{AsyncBufReadExt, BufReader};
 
 /// Timeout for an example's expected output.
@@ -150,7 +151,7 @@ async fn readme_worker_reads_own_record_and_exits_cleanly() -> Result<()> {
         interrupt(&worker)?;
         let status = tokio::time::timeout(TIMEOUT, worker.wait()).await??;
         ensure!(status.success(), "the worker ended with {status}");
-        let group = client.admin().describe_group("invoices").await?;
+        let group = client.admin().tools().describe_group("invoices").await?;
         ensure!(group.members.is_empty(), "it left: {group:?}");
     }
     Ok(())
@@ -205,7 +206,7 @@ async fn signalled_service_commits_its_work() -> Result<()> {
     }
     ensure!(status.success(), "the service ended with {status}");
     ensure!(last == "everything is acknowledged and committed", "{last}");
-    let group = client.admin().describe_group("invoices").await?;
+    let group = client.admin().tools().describe_group("invoices").await?;
     ensure!(group.members.is_empty(), "it left: {group:?}");
     let committed: Vec<u64> = group.offsets.iter().map(|offset| offset.offset).collect();
     // The last invoice may have been read before its order was marked.

@@ -13,6 +13,7 @@ use tidelog_tests::cluster::{Cluster, READY};
 use tidelog_tests::ports;
 use tidelog_tests::program::{Program, refused};
 use tidelog_tests::wait;
+use tidelog_toolkit::admin::AdminExt as _;
 
 const TOPIC: &str = "orders";
 const GROUP: &str = "inventory";
@@ -75,7 +76,7 @@ async fn client_rejects_other_cluster_at_same_address() -> Result<()> {
     is_foreign(&handed.expect_err("a record of another cluster"), &names)?;
     let handed = tokio::time::timeout(TIMEOUT, reader.recv()).await?;
     is_foreign(&handed.expect_err("a record of another cluster"), &names)?;
-    let described = client.admin().describe_cluster().await;
+    let described = client.admin().tools().describe_cluster().await;
     is_foreign(&described.expect_err("another cluster"), &names)?;
     let listed = client.admin().delete_topic(TOPIC).await;
     is_foreign(&listed.expect_err("another cluster's topic"), &names)?;

@@ -13,6 +13,7 @@ use tidelog_proto::v1::session_request::Request;
 use tidelog_tests::cluster::Cluster;
 use tidelog_tests::program::{self, Program};
 use tidelog_tests::wait;
+use tidelog_toolkit::admin::{AdminExt as _, each_partition};
 use tidelog_types::coordinator_partition;
 use tidelog_types::printable::is_printable;
 use tokio::sync::mpsc;
@@ -196,7 +197,13 @@ async fn invalid_subscription_is_refused() -> Result<()> {
         ErrorCode::InvalidTopicException,
         "no/such",
     )?;
-    let unknown = bench.client.admin().describe_group("g").await.unwrap_err();
+    let unknown = bench
+        .client
+        .admin()
+        .tools()
+        .describe_group("g")
+        .await
+        .unwrap_err();
     assert_eq!(
         unknown.code(),
         Some(ErrorCode::GroupIdNotFound),
@@ -318,7 +325,12 @@ async fn commit_beyond_end_is_out_of_range_later() -> Result<()> {
         .await?;
     let partitions = bench.client.partitions(TOPIC).await?;
     let beyond = [(partitions[0].clone(), 1_000)];
-    bench.client.admin().commit_group_offsets("ahead", beyond).await?;
+    bench
+        .client
+        .admin()
+        .tools()
+        .commit_group_offsets("ahead", beyond)
+        .await?;
 
     let strict = bench
         .client
@@ -373,7 +385,7 @@ async fn crash_looping_member_does_not_block_others() -> Result<()> {
         ensure!(answer.error.is_none() && answer.failures.is_empty(), "{answer:?}");
     }
     let has_members = async |count: usize| {
-        let described = bench.client.admin().describe_group("churned").await?;
+        let described = bench.client.admin().tools().describe_group("churned").await?;
         ensure!(described.members.len() == count, "{}", described.members.len());
         Ok(())
     };
@@ -402,8 +414,12 @@ async fn group_refuses_member_beyond_one_thousand() -> Result<()> {
     other.joined().await?;
     let assigned = other.assigned().await?;
     assert_eq!(assigned.partitions[0].partitions.len(), PARTITIONS as usize);
-    let described = bench.client.admin().describe_group("crowd").await?;
-    let owned: usize = described.members.iter().map(|member| member.assigned.len()).sum();
+    let described = bench.client.admin().tools().describe_group("crowd").await?;
+    let owned: usize = described
+        .members
+        .iter()
+        .map(|member| each_partition(&member.assigned).count())
+        .sum();
     assert_eq!(
         (described.members.len(), owned),
         (MAX_MEMBERS, PARTITIONS as usize)

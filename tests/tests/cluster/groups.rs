@@ -13,7 +13,7 @@ use anyhow::{Context, Result, ensure};
 use parking_lot::Mutex;
 use rustix::process::Signal;
 use tempfile::TempDir;
-use tidelog_client::admin::GroupMember;
+use tidelog_client::admin::v1::GroupMember;
 use tidelog_client::consumer::OffsetAndMetadata;
 use tidelog_client::{Client, ErrorCode, NewTopic, OffsetReset, Record};
 use tidelog_proto::v1;
@@ -26,6 +26,7 @@ use tidelog_tests::group::process::{End, MemberProcess};
 use tidelog_tests::ledger::Ledger;
 use tidelog_tests::scenario::{Load, SharedLedger, in_sync};
 use tidelog_tests::wait;
+use tidelog_toolkit::admin::AdminExt as _;
 
 const TOPIC: &str = "scaled";
 const GROUP: &str = "scaled-readers";
@@ -242,7 +243,7 @@ impl Scene {
 
     /// Returns the group's member with this process's name, if there is one.
     async fn known(&self, name: &str) -> Result<Option<GroupMember>> {
-        let group = self.client.admin().describe_group(GROUP).await?;
+        let group = self.client.admin().tools().describe_group(GROUP).await?;
         Ok(group.members.into_iter().find(|member| member.client_id == name))
     }
 

@@ -10,6 +10,7 @@ use tidelog_tests::cluster::{Cluster, READY};
 use tidelog_tests::disks::SlowDisks;
 use tidelog_tests::scenario::in_sync;
 use tidelog_tests::wait;
+use tidelog_toolkit::admin::AdminExt as _;
 
 const TOPIC: &str = "ledger";
 const PARTITIONS: u32 = 6;
@@ -62,8 +63,8 @@ impl Bench {
     }
 
     async fn metadata_leader(&self) -> Result<u32> {
-        let cluster = self.client.admin().describe_cluster().await?;
-        cluster.metadata_leader.context("nobody leads the metadata")
+        let cluster = self.client.admin().tools().describe_cluster().await?;
+        cluster.leader().context("nobody leads the metadata")
     }
 
     async fn leaders(&self) -> Result<Vec<u32>> {

@@ -9,6 +9,7 @@ use tidelog_client::{Client, NewTopic};
 use tidelog_tests::cluster::{Cluster, READY};
 use tidelog_tests::scenario::in_sync;
 use tidelog_tests::wait;
+use tidelog_toolkit::admin::AdminExt as _;
 
 const TOPIC: &str = "many";
 const PARTITIONS: u32 = 300;
@@ -137,7 +138,7 @@ async fn absent_broker_is_logged_once() -> Result<()> {
     let client = Client::builder(cluster.bootstrap()).connect().await?;
     // Until the broker is fenced, a topic with one replica may still be placed on it.
     wait::until("the dead broker to be fenced", READY, async || {
-        let cluster = client.admin().describe_cluster().await?;
+        let cluster = client.admin().tools().describe_cluster().await?;
         let is_fenced = cluster
             .brokers
             .iter()

@@ -9,6 +9,7 @@ use tidelog_tests::cluster::{Cluster, Layout, READY, http_get};
 use tidelog_tests::links::start_prepared;
 use tidelog_tests::scenario::{Probes, in_sync};
 use tidelog_tests::{ports, wait};
+use tidelog_toolkit::admin::AdminExt as _;
 
 const TOPIC: &str = "one-way";
 const PARTITIONS: u32 = 6;
@@ -68,7 +69,7 @@ async fn survives_unreachable_broker(leads_the_metadata: bool) -> Result<()> {
     let topic = NewTopic::new(TOPIC).partitions(PARTITIONS).replication_factor(3);
     client.admin().create_topic(topic).await?;
     in_sync(&client, TOPIC, 3, TIMEOUT).await?;
-    let leader = client.admin().describe_cluster().await?.metadata_leader;
+    let leader = client.admin().tools().describe_cluster().await?.leader();
     let leader = leader.context("a metadata leader")?;
     let unreachable_id = if leads_the_metadata {
         leader

@@ -119,9 +119,10 @@ async fn revoked_broker_is_shut_out_until_its_certificate_is_renewed() -> Result
         .await?;
     let leader = client
         .admin()
+        .tools()
         .describe_cluster()
         .await?
-        .metadata_leader
+        .leader()
         .unwrap_or(1);
     let file = secure::certs(&cluster).join(format!("broker-{leader}/tls.crt"));
     let other = cluster.broker(leader % 3 + 1).client_address();
@@ -129,7 +130,7 @@ async fn revoked_broker_is_shut_out_until_its_certificate_is_renewed() -> Result
     // The response may be lost with the leader, so only the effect is checked.
     admin.run(&["cert", "--revoke", &file.display().to_string()])?;
     wait::until("the broker to be fenced", TIMEOUT, async || {
-        let brokers = client.admin().describe_cluster().await?.brokers;
+        let brokers = client.admin().tools().describe_cluster().await?.brokers;
         ensure!(
             brokers
                 .iter()
@@ -237,7 +238,10 @@ async fn ca_is_replaced_without_a_restart() -> Result<()> {
         .timeout(Duration::from_secs(5));
     for broker in cluster.brokers() {
         // Opens a connection to each broker. The answer does not matter.
-        let _ = left_behind.describe_broker(&broker.client_address()).await;
+        let _ = left_behind
+            .tools()
+            .describe_broker(&broker.client_address())
+            .await;
     }
     left_behind.describe_topic("t").await?;
     for holder in HOLDERS {

@@ -160,7 +160,7 @@ async fn one_broker_becomes_six_and_the_first_three_go() -> Result<()> {
     reshape(&tidelog, "cluster balance")?;
     let last = cluster.broker(6).client_address();
     check_racks(&client, &last).await?;
-    let held = client.admin().describe_cluster().await?.brokers;
+    let held = client.admin().tools().describe_cluster().await?.brokers;
     assert!(
         held.iter().all(|broker| broker.replicas == held[0].replicas),
         "{held:?}"

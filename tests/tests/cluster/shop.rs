@@ -14,6 +14,7 @@ use tidelog_tests::program::examples;
 use tidelog_tests::steps::backup::{dir, run};
 use tidelog_tests::steps::transactions::{TIMEOUT, read};
 use tidelog_tests::wait;
+use tidelog_toolkit::admin::AdminExt as _;
 use tokio::process::{Child, Command};
 
 const ORDERS: u32 = 20_000;
@@ -74,7 +75,7 @@ impl Shop {
     async fn members(&self, count: usize) -> Result<()> {
         wait::until("the members", TIMEOUT, async || {
             for group in GROUPS {
-                let members = self.client.admin().describe_group(group).await?.members;
+                let members = self.client.admin().tools().describe_group(group).await?.members;
                 let owners = members.iter().filter(|member| !member.assigned.is_empty());
                 ensure!(
                     members.len() == count && owners.count() == count,
@@ -155,7 +156,16 @@ async fn each_order_takes_effect_once_and_in_order_for_its_customer() -> Result<
     shop.order(STEP).await?;
     shop.signal(3, Signal::STOP)?;
     wait::until("the frozen member's removal", TIMEOUT, async || {
-        ensure!(shop.client.admin().describe_group("billing").await?.members.len() == 3);
+        ensure!(
+            shop.client
+                .admin()
+                .tools()
+                .describe_group("billing")
+                .await?
+                .members
+                .len()
+                == 3
+        );
         Ok(())
     })
     .await?;

@@ -55,9 +55,10 @@ async fn freeze_metadata_leader(cluster: &mut Cluster, client: &Client) -> Resul
     let victim = wait::until("a metadata leader", TIMEOUT, async || {
         client
             .admin()
+            .tools()
             .describe_cluster()
             .await?
-            .metadata_leader
+            .leader()
             .context("none")
     })
     .await?;

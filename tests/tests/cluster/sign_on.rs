@@ -473,7 +473,7 @@ async fn member_keeps_its_session_while_its_token_is_late() -> Result<()> {
         .connect()
         .await?;
     wait::until("only the late member", TIMEOUT, async || {
-        let members = client.admin().describe_group("billing").await?.members;
+        let members = client.admin().tools().describe_group("billing").await?.members;
         ensure!(
             members.iter().map(|one| &one.client_id).eq(["late"]),
             "{members:?}"

@@ -15,6 +15,7 @@ use tidelog_client::{
 };
 use tidelog_tests::cluster::Cluster;
 use tidelog_tests::wait;
+use tidelog_toolkit::admin::AdminExt as _;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
@@ -366,9 +367,12 @@ async fn admin_sets_offsets_in_the_new_topic_at_once() -> Result<()> {
         },
         0,
     )];
-    admin.commit_group_offsets("billing", offsets.clone()).await?;
+    admin
+        .tools()
+        .commit_group_offsets("billing", offsets.clone())
+        .await?;
     recreate(&operator, 1).await?;
-    admin.commit_group_offsets("billing", offsets).await?;
+    admin.tools().commit_group_offsets("billing", offsets).await?;
     assert_eq!(admin.group_offsets("billing").await?.len(), 1);
     Ok(())
 }

@@ -12,6 +12,7 @@ use tidelog_client::{Client, Consumer, ErrorCode, NewTopic, OffsetAt, OffsetRese
 use tidelog_tests::cluster::{Cluster, READY};
 use tidelog_tests::scenario::in_sync;
 use tidelog_tests::{replicas, wait};
+use tidelog_toolkit::admin::AdminExt as _;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
@@ -107,7 +108,7 @@ async fn restored_topic_keeps_records_configs_and_offsets() -> Result<()> {
     let id = admin.create_topic(topic).await?.topic_id.context("an id")?;
     fill(&client, TOPIC).await?;
     let offsets = (0..3).map(|partition| (place(TOPIC, partition), 7 + u64::from(partition)));
-    admin.commit_group_offsets(GROUP, offsets).await?;
+    admin.tools().commit_group_offsets(GROUP, offsets).await?;
 
     let deleted = admin.delete_topic(TOPIC).await?;
     ensure!(deleted.topic_id == Some(id) && deleted.restorable_until_ms.is_some());

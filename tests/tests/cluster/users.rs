@@ -237,9 +237,10 @@ async fn change_returns_when_applied_or_names_lagging_broker() -> Result<()> {
     }
 
     let leader = admin
+        .tools()
         .describe_cluster()
         .await?
-        .metadata_leader
+        .leader()
         .context("a leader")?;
     let (paused, address) = (leader % 3 + 1, cluster.broker(leader).client_address());
     let channel = tonic::transport::Channel::from_shared(format!("http://{address}"))?;

@@ -14,6 +14,7 @@ use tidelog_tests::cluster::{Cluster, READY};
 use tidelog_tests::kafka::java::{ClassPath, QUICK};
 use tidelog_tests::program::Program;
 use tidelog_tests::{checkout, kafka, python, wait};
+use tidelog_toolkit::admin::AdminExt as _;
 use tokio::process::Child;
 
 /// Timeout for each step of a service, which may start slowly on a busy machine.
@@ -168,7 +169,7 @@ impl Shop {
             let ids = *next..*next + u64::from(PARTITIONS);
             *next = ids.end;
             self.order(ids).await?;
-            let group = self.client.admin().describe_group(GROUP).await?;
+            let group = self.client.admin().tools().describe_group(GROUP).await?;
             let all_work = group.members.iter().all(|member| !member.assigned.is_empty());
             ensure!(group.members.len() == members && all_work, "{group:?}");
             Ok(())
@@ -178,7 +179,7 @@ impl Shop {
 
     /// Returns the group's number of members, and the sum of its committed offsets.
     async fn members_and_commits(&self) -> Result<(usize, u64)> {
-        let group = self.client.admin().describe_group(GROUP).await?;
+        let group = self.client.admin().tools().describe_group(GROUP).await?;
         let commits = group.offsets.iter().map(|offset| offset.offset).sum();
         Ok((group.members.len(), commits))
     }

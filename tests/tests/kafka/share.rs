@@ -15,6 +15,7 @@ use tidelog_tests::kafka::{self, KafkaClient};
 use tidelog_tests::program::Program;
 use tidelog_tests::steps::kafka::{TIMEOUT, batch, serve, store};
 use tidelog_tests::{stored, wait};
+use tidelog_toolkit::admin::AdminExt as _;
 
 const INVALID_REQUEST: i16 = 42;
 const GROUP_ID_NOT_FOUND: i16 = 69;
@@ -183,7 +184,7 @@ async fn share_version_is_announced_from_feature_level_4() -> Result<()> {
 
     let admin = Client::builder(cluster.bootstrap()).connect().await?.admin();
     wait::until("the feature", READY, async || {
-        admin.update_features().await?;
+        admin.tools().update_features().await?;
         let found = share_version(&mut client).await?;
         ensure!(found == (1, Some(2), 0), "{found:?}");
         Ok(())

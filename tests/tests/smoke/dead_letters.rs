@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use futures::FutureExt;
 use serde_json::json;
-use tidelog_client::admin::{ConfigChange, v1};
+use tidelog_client::admin::v1;
 use tidelog_client::producer::Compression;
 use tidelog_client::queue::Outcome;
 use tidelog_client::{Client, NewQueue, NewTopic};
@@ -13,7 +13,7 @@ use tidelog_tests::secure::{self, Mode};
 use tidelog_tests::sqs::client::{SqsClient, arn, url};
 use tidelog_tests::steps::queues::{HOUR, Queue, TIMEOUT, connect, run_all};
 use tidelog_tests::{sqs, wait};
-use tidelog_toolkit::admin::{AdminExt as _, dead_letters_to, queue_setting};
+use tidelog_toolkit::admin::{AdminExt as _, dead_letters_to, queue_setting, topic_settings};
 
 async fn trim(client: &Client, topic: &str, to: u64) -> Result<()> {
     let partition = client.partitions(topic).await?.remove(0);
@@ -384,8 +384,12 @@ async fn compacted_topic(client: &Client, tidelog: &Program, sqs: &SqsClient) ->
     trim(client, "people", 1).await?;
     let redrive = ["queue", "redrive", "people", "--yes", "--republish"];
     refused(&tidelog.run(&redrive[..4])?, 1, &["--republish"])?;
-    let compacted = ConfigChange::default().set("cleanup.policy", "compact");
-    queue.admin.alter_topic_configs("people", compacted).await?;
+    let compacted = topic_settings([("cleanup.policy", "compact")]);
+    queue
+        .admin
+        .tools()
+        .alter_topic_configs("people", compacted)
+        .await?;
     for words in [&redrive[..4], &redrive] {
         let output = tidelog.run(words)?;
         refused(&output, 1, &["compacted topic", "--discard"])?;

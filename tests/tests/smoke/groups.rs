@@ -6,6 +6,7 @@ use tidelog_client::{Client, TopicPartition};
 use tidelog_tests::cluster::{Cluster, READY, http_get};
 use tidelog_tests::program::{Program, stderr};
 use tidelog_tests::wait;
+use tidelog_toolkit::admin::AdminExt as _;
 use tidelog_types::PartitionIndex;
 
 fn api(cluster: &Cluster, path: &str) -> Result<Value> {
@@ -52,7 +53,7 @@ async fn offset_beyond_the_end_is_shown_and_replaced() -> Result<()> {
         let (topic, partition) = (topic.clone(), PartitionIndex(index));
         (TopicPartition { topic, partition }, 500)
     });
-    admin.commit_group_offsets("g", beyond.clone()).await?;
+    admin.tools().commit_group_offsets("g", beyond.clone()).await?;
     shown_everywhere(&cluster, 3).await?;
     let notice = stderr(&program.run(&["group", "lag"])?);
     assert!(notice.contains("beyond the end of 2 partitions"), "{notice}");
@@ -62,7 +63,7 @@ async fn offset_beyond_the_end_is_shown_and_replaced() -> Result<()> {
     assert_eq!(readers["groups"], json!([{"name": "g", "has_read": false}]));
 
     for (from, printed) in [(&[][..], "a\nb\nc\n"), (&["--from", "latest"], "")] {
-        admin.commit_group_offsets("g", beyond.clone()).await?;
+        admin.tools().commit_group_offsets("g", beyond.clone()).await?;
         let read = program.run(&[&["consume", "t", "-g", "g", "--until-end"], from].concat())?;
         assert!(
             read.status.success() && stderr(&read).contains("past the end of the log"),

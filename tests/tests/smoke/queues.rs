@@ -6,14 +6,14 @@ use std::time::{Duration, Instant, SystemTime};
 use anyhow::{Context, Result, ensure};
 use futures::future::{FutureExt, try_join_all};
 use tidelog_client::admin::v1::{DescribeHistoryRequest, RecordState};
-use tidelog_client::admin::{ConfigChange, Route, v1};
+use tidelog_client::admin::{Route, v1};
 use tidelog_client::queue::{Acknowledgement, Outcome, ReceiveOptions};
 use tidelog_client::{Client, ErrorCode, NewQueue, NewTopic, Record};
 use tidelog_tests::cluster::Cluster;
 use tidelog_tests::program::{Program, stderr};
 use tidelog_tests::steps::queues::{HOUR, Queue, TIMEOUT, connect, release, run_all, within};
 use tidelog_tests::wait;
-use tidelog_toolkit::admin::{AdminExt as _, dead_letters_to};
+use tidelog_toolkit::admin::{AdminExt as _, dead_letters_to, topic_settings};
 
 const ATTEMPTS: &str = "share.delivery.count.limit";
 const HOUR_MS: i64 = 3_600_000;
@@ -452,8 +452,12 @@ async fn retention_waits(client: &Client, cluster: &Cluster) -> Result<()> {
     for queue in [&holding, &loose] {
         let old = Record::to(queue.name).value("x").timestamp_ms(now_ms() - HOUR_MS);
         queue.producer.send(old).await?;
-        let change = ConfigChange::default().set("retention.ms", "1000");
-        queue.admin.alter_topic_configs(queue.name, change).await?;
+        let change = topic_settings([("retention.ms", "1000")]);
+        queue
+            .admin
+            .tools()
+            .alter_topic_configs(queue.name, change)
+            .await?;
     }
     until_empty(&loose).await?;
     wait::until("a warning", TIMEOUT, async || {

@@ -42,7 +42,7 @@ async fn opens_whole(revision: &str, level: u32) -> Result<()> {
     stored.cluster.disable_sick_marks();
     let client = stored.start().await?;
     let admin = client.admin();
-    assert_eq!(admin.describe_cluster().await?.feature_level, level);
+    assert_eq!(admin.tools().describe_cluster().await?.feature_level, level);
     let found = wait::until("every partition and group", READY, async || {
         Inventory::of(&admin, level).await
     });
@@ -54,7 +54,7 @@ async fn opens_whole(revision: &str, level: u32) -> Result<()> {
     }
 
     wait::until("the newest level", READY, async || {
-        Ok(admin.update_features().await?)
+        Ok(admin.tools().update_features().await?)
     })
     .await?;
     if level >= 5 {

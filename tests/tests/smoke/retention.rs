@@ -4,11 +4,12 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use tidelog_client::admin::{ConfigChange, PartitionDescription};
+use tidelog_client::admin::PartitionDescription;
 use tidelog_client::{Client, NewTopic, Producer, Record};
 use tidelog_tests::clocks::WrongClocks;
 use tidelog_tests::cluster::{Cluster, READY, http_get};
 use tidelog_tests::wait;
+use tidelog_toolkit::admin::{AdminExt as _, topic_settings};
 
 /// Timeout for anything that must eventually happen.
 const TIMEOUT: Duration = Duration::from_mins(1);
@@ -151,8 +152,12 @@ async fn new_leader_applies_current_retention() -> Result<()> {
     send(&producer, "altered", 5).await?;
     let leader = partition(&client, "altered").await?.leader;
     let leader = leader.context("a leader")?;
-    let shorter = ConfigChange::default().set("retention.ms", "2000");
-    client.admin().alter_topic_configs("altered", shorter).await?;
+    let shorter = topic_settings([("retention.ms", "2000")]);
+    client
+        .admin()
+        .tools()
+        .alter_topic_configs("altered", shorter)
+        .await?;
     cluster.broker(leader).kill()?;
     until_empty(&client, "altered", 5).await?;
     assert_ne!(partition(&client, "altered").await?.leader, Some(leader));

@@ -13,6 +13,7 @@ use tidelog_tests::http2::{
     CONTINUATION, END_HEADERS, END_STREAM, ENHANCE_YOUR_CALM, Frame, HEADERS, NEWEST, POST_TO_ROOT,
     PROTOCOL_ERROR, RST_STREAM, RawConnection, WINDOW_UPDATE, call, frame, header, kept_header,
 };
+use tidelog_toolkit::admin::AdminExt as _;
 use tokio_stream::StreamExt as _;
 use tonic::Code;
 
@@ -280,6 +281,6 @@ async fn many_small_legitimate_messages_keep_connection_open() -> Result<()> {
         ensure!(answers.message().await?.is_some());
         ensure!(answers.message().await?.is_none());
     }
-    tokio::time::timeout(Duration::from_secs(5), client.admin().describe_cluster()).await??;
+    tokio::time::timeout(Duration::from_secs(5), client.admin().tools().describe_cluster()).await??;
     Ok(())
 }

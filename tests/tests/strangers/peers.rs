@@ -13,6 +13,7 @@ use tidelog_proto::storage::v1::cluster_command::Command;
 use tidelog_proto::v1;
 use tidelog_proto::v1::log_client::LogClient;
 use tidelog_tests::cluster::Cluster;
+use tidelog_toolkit::admin::AdminExt as _;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Status};
 
@@ -61,8 +62,8 @@ async fn broker_cannot_act_on_behalf_of_another() -> Result<()> {
     let cluster = Cluster::start_without_sick_marks(3).await?;
     let honest = HonestClient::first(&cluster).await?;
     let client = Client::builder(cluster.bootstrap()).connect().await?;
-    let before = client.admin().describe_cluster().await?;
-    let leader = before.metadata_leader.context("a metadata leader")?;
+    let before = client.admin().tools().describe_cluster().await?;
+    let leader = before.leader().context("a metadata leader")?;
     let mut others = before.brokers.iter().filter(|broker| broker.broker_id != leader);
     let victim = others.next().context("a victim")?;
     let from = others.next().context("a liar")?.broker_id;
@@ -70,7 +71,7 @@ async fn broker_cannot_act_on_behalf_of_another() -> Result<()> {
     let mut impostor = Impostor {
         from,
         to: leader,
-        cluster: before.cluster_id.map(|id| id.to_string()),
+        cluster: before.id().map(|id| id.to_string()),
         channel: Endpoint::from_shared(format!("http://{address}"))?
             .connect()
             .await?,
@@ -138,8 +139,8 @@ async fn broker_cannot_act_on_behalf_of_another() -> Result<()> {
     impostor.cluster = None;
     ensure!(impostor.proposes(fence).await? == Code::FailedPrecondition);
 
-    let after = client.admin().describe_cluster().await?;
-    ensure!(after.metadata_term == before.metadata_term && after.metadata_leader == Some(leader));
+    let after = client.admin().tools().describe_cluster().await?;
+    ensure!(after.metadata_term == before.metadata_term && after.leader() == Some(leader));
     for (now, then) in after.brokers.iter().zip(&before.brokers) {
         ensure!(now.alive && now.broker_epoch == then.broker_epoch, "{now:?}");
     }

@@ -11,7 +11,7 @@ use clap::Arg;
 use clap_complete::engine::{ArgValueCompleter, CompletionCandidate};
 use tidelog_client::{Client, Result as ClientResult};
 use tidelog_cluster::routing::Vhost;
-use tidelog_toolkit::admin::AdminExt as _;
+use tidelog_toolkit::admin::{AdminExt as _, ExchangesExt as _};
 use tidelog_types::shell::is_plain;
 
 use super::DEFAULT_BOOTSTRAP;
@@ -129,8 +129,10 @@ fn queues(typed: &OsStr) -> Vec<CompletionCandidate> {
 
 fn exchanges(typed: &OsStr) -> Vec<CompletionCandidate> {
     candidates(typed, async |client| {
-        let all = client.admin().exchanges("/").list().await?;
-        Ok(in_vhost(all.into_iter().map(|one| one.exchange.name).collect()))
+        let all = client.admin().exchanges("/").tools().list_exchanges().await?;
+        Ok(in_vhost(
+            all.iter().map(|one| one.exchange().name.clone()).collect(),
+        ))
     })
 }
 

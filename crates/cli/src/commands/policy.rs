@@ -4,9 +4,10 @@ use anyhow::Result;
 use clap::{Args, Subcommand};
 use serde_json::json;
 use tidelog_client::Admin;
-use tidelog_client::admin::{Argument, Policy};
+use tidelog_client::admin::Argument;
+use tidelog_client::admin::v1::Policy;
 use tidelog_cluster::routing::Vhost;
-use tidelog_toolkit::admin::ExchangesExt as _;
+use tidelog_toolkit::admin::{ExchangesExt as _, arguments_of, new_policy};
 use tidelog_toolkit::exchanges::{arguments_text, parse_argument, policy_json};
 
 use super::delete::DeleteFlags;
@@ -99,7 +100,7 @@ pub(crate) fn run(command: &Command) -> Result<()> {
 
 async fn list(flags: &CommonFlags) -> Result<()> {
     let admin = flags.connect.admin().await?;
-    let all = admin.exchanges(&flags.vhost).policies().await?;
+    let all = admin.exchanges(&flags.vhost).tools().policies().await?;
     let shown: Vec<_> = all.iter().map(policy_json).collect();
     output::show(flags.output.output, &shown, |wide| table(&all, wide))
 }
@@ -120,11 +121,11 @@ fn table(all: &[Policy], wide: bool) -> Columns {
         let mut row = vec![
             one.name.clone(),
             one.vhost.clone(),
-            if one.is_operator { "operator" } else { "ordinary" }.to_owned(),
+            if one.operator { "operator" } else { "ordinary" }.to_owned(),
             unless_empty(&one.pattern),
             one.apply_to.clone(),
             one.priority.to_string(),
-            arguments_text(&one.definition),
+            arguments_text(&arguments_of(&one.definition)),
         ];
         row.extend(wide.then(|| or_dash(one.owner.as_ref())));
         columns.row(row);
@@ -133,17 +134,17 @@ fn table(all: &[Policy], wide: bool) -> Columns {
 }
 
 async fn set(flags: &SetFlags) -> Result<()> {
-    let mut policy = Policy::new(
+    let mut policy = new_policy(
         &flags.policy,
         &flags.pattern,
         flags.definition.iter().cloned().collect(),
     );
     policy.apply_to.clone_from(&flags.apply_to);
-    (policy.priority, policy.is_operator) = (flags.priority, flags.operator);
+    (policy.priority, policy.operator) = (flags.priority, flags.operator);
     let common = &flags.common;
     let admin = common.connect.admin().await?;
     let (routing, vhost) = (admin.exchanges(&common.vhost), Vhost::new(&common.vhost));
-    routing.set_policy(&policy).await?;
+    routing.tools().set_policy(&policy).await?;
     // The policy is set, so a failed look at the queues must not fail the command.
     let queues = routing.tools().list_queues().await.unwrap_or_default();
     let (own, others): (Vec<_>, Vec<_>) = queues
@@ -167,10 +168,9 @@ async fn set(flags: &SetFlags) -> Result<()> {
 async fn delete(flags: &DeletePolicyFlags, admin: &Admin, name: &str) -> Result<Option<Undo>> {
     let (routing, vhost) = (admin.exchanges(&flags.vhost), Vhost::new(&flags.vhost));
     // Deleting a missing policy succeeds at the brokers, which would hide a misspelt name.
-    let mut known = routing.policies().await?;
-    known
-        .retain(|one| one.is_operator == flags.operator && Vhost::new(&one.vhost).prefix() == vhost.prefix());
-    routing.delete_policy(name, flags.operator).await?;
+    let mut known = routing.tools().policies().await?;
+    known.retain(|one| one.operator == flags.operator && Vhost::new(&one.vhost).prefix() == vhost.prefix());
+    routing.tools().delete_policy(name, flags.operator).await?;
     if known.iter().all(|one| one.name != name) {
         let advice = hint(
             name,

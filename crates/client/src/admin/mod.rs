@@ -16,6 +16,7 @@ mod transactions;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use tidelog_api::call::Reply as _;
 use tidelog_types::{ErrorCode, Isolation, TopicPartition};
 use tokio::time::Instant;
 
@@ -26,8 +27,8 @@ use crate::connection::Channel;
 use crate::error::Result;
 use crate::leaders;
 use crate::offsets::OffsetAt;
-use crate::wire::admin as wire;
 use crate::wire::log::{DeleteBefore, FindOffset, LeaderOperation, PartitionQuery};
+use crate::wire::{accepted, admin as wire, unary};
 
 pub use self::call::Route;
 pub use self::exchanges::Exchanges;
@@ -37,18 +38,13 @@ pub use self::read::{Excerpt, ExcerptBatch, OpenBatch, StoredBatch};
 pub use self::route::QueueRoute;
 pub use crate::admin_types::NewTopic;
 pub use crate::admin_types::exchanges::{
-    Argument, BindingEnd, ExchangeDescription, ExchangeMessage, MessageRoute, Policy, QueueConsumer, QueueUse,
-};
-pub use crate::admin_types::exchanges::{
-    Arguments, Destination, Exchange, ExchangeBinding, QueueDeclaration,
+    Argument, Arguments, Destination, Exchange, ExchangeBinding, MessageRoute, QueueDeclaration,
 };
 pub use crate::admin_types::queues::NewQueue;
 
 pub use crate::admin_types::{
-    BrokerDescription, BrokerFigures, BrokerReport, ClusterDescription, CommittedOffset, ConfigChange,
-    ConfigSource, CreatedTopic, DeletedListing, DeletedTopic, GroupCoordinator, GroupDescription,
-    GroupListing, GroupListings, GroupMember, NewPartitions, PartitionDescription, TopicConfig,
-    TopicDescription, TopicKey, TopicListing, TopicListings, UnavailablePartition, WholeGroup,
+    CommittedOffset, ConfigSource, CreatedTopic, DeletedListing, DeletedTopic, GroupListings, NewPartitions,
+    PartitionDescription, TopicConfig, TopicDescription, TopicKey, TopicListing, TopicListings,
 };
 pub use crate::offsets::PartitionOffset;
 pub use crate::refusal::Refusal;
@@ -73,8 +69,8 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_OTHERS: usize = 4;
 const OTHER_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Manages topics, groups, queues and offsets, and describes the cluster. Retriable failures are
-/// retried, at another broker if necessary.
+/// Manages topics, groups, queues and offsets, and makes [any other call](Self::call). Retriable
+/// failures are retried, at another broker if necessary.
 ///
 /// ```no_run
 /// # async fn example(client: tidelog_client::Client) -> tidelog_client::Result<()> {
@@ -272,14 +268,6 @@ impl Admin {
         Ok(())
     }
 
-    /// Changes a topic's configs atomically. Configs that are not named stay unchanged.
-    pub async fn alter_topic_configs(&self, name: &str, change: ConfigChange) -> Result<()> {
-        let call = |channel, left| wire::alter_topic_configs(channel, name.to_owned(), change.clone(), left);
-        let index = self.call_any_broker(self.timeout, call).await?;
-        self.client.inner.metadata.require_index(index);
-        Ok(())
-    }
-
     /// Describes a topic with its leaders, replicas and offsets. Prefers a broker whose metadata is
     /// current; see [`TopicDescription::answered_by`].
     pub async fn describe_topic(&self, name: &str) -> Result<TopicDescription> {
@@ -321,44 +309,6 @@ impl Admin {
             next = token;
         }
         Ok(listed)
-    }
-
-    /// Describes the brokers, the metadata leader and unhealthy partitions. Prefers a broker whose
-    /// metadata is current; see [`ClusterDescription::answered_by`].
-    pub async fn describe_cluster(&self) -> Result<ClusterDescription> {
-        self.call_fresh_broker(wire::describe_cluster, |cluster| cluster.answered_by.as_ref())
-            .await
-    }
-
-    /// Lists up to 100 offline partitions, and then up to 100 others that refuse writes. Topics
-    /// that this client may not describe are left out. An older broker lists none.
-    pub async fn list_unavailable_partitions(&self) -> Result<Vec<UnavailablePartition>> {
-        let listed = self.call_fresh_broker(wire::list_unavailable, |(_, standing)| standing.as_ref());
-        Ok(listed.await?.0)
-    }
-
-    /// Raises the cluster's feature level to the newest level that all its brokers support, and
-    /// returns that level. The metadata leader does this automatically an hour after the last
-    /// broker was upgraded. Afterwards no broker can be downgraded to the previous version. If a
-    /// broker does not support the level, the call fails with an `UNSUPPORTED_VERSION` error that
-    /// names the broker.
-    pub async fn update_features(&self) -> Result<u32> {
-        let (level, index) = self.call_any_broker(self.timeout, wire::update_features).await?;
-        self.client.inner.metadata.require_index(index);
-        Ok(level)
-    }
-
-    /// Describes the broker at `address` (`host:port`). Sends a single request to that broker only,
-    /// with this `Admin`'s timeout.
-    pub async fn describe_broker(&self, address: &str) -> Result<BrokerFigures> {
-        Ok(self.broker_report(address).await?.figures)
-    }
-
-    /// Like [`Admin::describe_broker`], with the kinds of the troubles. Not part of the stable API.
-    #[doc(hidden)]
-    pub async fn broker_report(&self, address: &str) -> Result<BrokerReport> {
-        let channel = self.client.inner.connections.to(address)?;
-        wire::describe_broker(channel, self.timeout).await
     }
 
     /// Looks up one offset for each partition, by position or timestamp. Fails if one of them
@@ -442,6 +392,23 @@ impl Admin {
         leaders::request(&self.client.inner, leader_queries, deadline).await
     }
 
+    /// Like [`call`](Self::call) at any broker, for a read whose response has a `standing`. If that
+    /// is stale, up to four other brokers are tried, and the freshest response is returned.
+    pub async fn call_fresh<R: Call>(
+        &self,
+        request: R,
+        standing: impl Fn(&R::Response) -> Option<&v1::BrokerStanding>,
+    ) -> Result<R::Response> {
+        let call = |channel, left| {
+            let sending = unary(channel, request.clone(), left);
+            async {
+                let mut response = sending.await?;
+                accepted(response.take_error()).map(|()| response)
+            }
+        };
+        self.call_fresh_broker(call, standing).await
+    }
+
     /// Calls a broker. If that broker has lost contact with the metadata leader, its response may
     /// be stale, so other brokers are tried. If all responses are stale, returns the response of
     /// the broker that had contact most recently.
@@ -507,12 +474,16 @@ mod tests {
     use super::*;
     use crate::fake::{FakeCluster, TOPIC, batch, partition};
 
-    /// Calls `describe_cluster` and returns the id of the broker whose response was used.
+    /// Describes the cluster, and returns the id of the broker whose response was used.
     /// `cut_off_ms` lists the isolated brokers, each with the milliseconds since its last contact
     /// with the metadata leader.
     async fn answering(cluster: &FakeCluster, cut_off_ms: &[(u32, u64)]) -> u32 {
         cluster.cut_off(cut_off_ms);
-        let described = cluster.client().await.admin().describe_cluster().await.unwrap();
+        let admin = cluster.client().await.admin();
+        let described = admin
+            .call_fresh(v1::DescribeClusterRequest {}, |it| it.answered_by.as_ref())
+            .await
+            .unwrap();
         described.answered_by.unwrap().broker_id
     }
 

@@ -5,33 +5,18 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tidelog_api::v1;
-use tidelog_types::advice::Explanation;
+
 use tidelog_types::bucket::PartitionTiers;
-use tidelog_types::sickness::{Sickness, Stage, Symptom};
-use tidelog_types::{ClusterId, DirectoryId, TopicId};
+
+use tidelog_types::TopicId;
 
 use super::{accepted, id_bytes, malformed, next_page, unary};
 use crate::admin_types::{
-    BrokerDescription, BrokerFigures, BrokerReport, ClusterDescription, ConfigChange, ConfigSource,
-    CreatedTopic, DeletedListing, DeletedTopic, NewPartitions, NewTopic, PartitionDescription, TopicConfig,
-    TopicDescription, TopicKey, TopicListing, TopicListings, UnavailablePartition,
+    ConfigSource, CreatedTopic, DeletedListing, DeletedTopic, NewPartitions, NewTopic, PartitionDescription,
+    TopicConfig, TopicDescription, TopicKey, TopicListing, TopicListings,
 };
 use crate::connection::Channel;
 use crate::error::Result;
-
-pub(crate) async fn list_unavailable(
-    channel: Channel,
-    timeout: Duration,
-) -> Result<(Vec<UnavailablePartition>, Option<v1::BrokerStanding>)> {
-    let response = unary(channel, v1::DescribeClusterRequest {}, timeout).await?;
-    let listed = response.unavailable.into_iter().map(|one| UnavailablePartition {
-        topic: one.topic,
-        partition: one.partition,
-        offline: one.offline,
-        replicas: one.replicas,
-    });
-    Ok((listed.collect(), response.answered_by))
-}
 
 /// Creates a topic. Also returns the index of this change in the metadata log.
 pub(crate) async fn create_topic(
@@ -119,37 +104,11 @@ pub(crate) async fn add_partitions(
     Ok(response.metadata_index)
 }
 
-/// Raises the cluster's feature level. Returns the new level, and the index of this change in the
-/// metadata log.
-pub(crate) async fn update_features(channel: Channel, timeout: Duration) -> Result<(u32, u64)> {
-    let response = unary(channel, v1::UpdateFeaturesRequest {}, timeout).await?;
-    accepted(response.error)?;
-    Ok((response.feature_level, response.metadata_index))
-}
-
 fn key(topic: TopicKey) -> (String, Bytes) {
     match topic {
         TopicKey::Name(name) => (name, Bytes::new()),
         TopicKey::Id(id) => (String::new(), id_bytes(id)),
     }
-}
-
-/// Changes a topic's configs. Returns the index of this change in the metadata log.
-pub(crate) async fn alter_topic_configs(
-    channel: Channel,
-    name: String,
-    change: ConfigChange,
-    timeout: Duration,
-) -> Result<u64> {
-    let message = v1::AlterTopicConfigsRequest {
-        name,
-        set: change.set.into_iter().collect(),
-        remove: change.remove,
-        validate_only: change.validate_only,
-    };
-    let response = unary(channel, message, timeout).await?;
-    accepted(response.error)?;
-    Ok(response.metadata_index)
 }
 
 pub(crate) async fn describe_topic(
@@ -204,38 +163,6 @@ fn config(proto: v1::TopicConfig) -> TopicConfig {
         value: proto.value,
         source,
     }
-}
-
-/// Fetches the connected broker's description of itself.
-pub(crate) async fn describe_broker(channel: Channel, timeout: Duration) -> Result<BrokerReport> {
-    let response = unary(channel, v1::DescribeBrokerRequest {}, timeout).await?;
-    let troubles = response.to_troubles();
-    let figures = BrokerFigures {
-        broker_id: response.broker_id,
-        version: response.version,
-        uptime: Duration::from_millis(response.uptime_ms),
-        disk_total_bytes: response.disk_total_bytes,
-        disk_free_bytes: response.disk_free_bytes,
-        disk_used_bytes: match response.disk_used_bytes {
-            // Older brokers do not report this.
-            0 => response.disk_total_bytes.saturating_sub(response.disk_free_bytes),
-            used => used,
-        },
-        troubles: response.troubles,
-        standing: response.standing,
-        feature_level: response.feature_level.max(1),
-    };
-    let replacement =
-        |one: v1::Replacement| (one.broker_id, Explanation::from_whole(one.message, &one.advice));
-    Ok(BrokerReport {
-        figures,
-        troubles,
-        warnings: response.warnings.iter().map(Into::into).collect(),
-        replacements: response.replacements.into_iter().map(replacement).collect(),
-        bucket: response.bucket.map(Into::into),
-        sick_broker: response.sick_broker.as_ref().and_then(sick_broker),
-        shared_limits: response.shared_limits.into_iter().map(Into::into).collect(),
-    })
 }
 
 fn partition(proto: v1::PartitionDescription) -> PartitionDescription {
@@ -315,43 +242,4 @@ pub(crate) async fn list_deleted_topics(
     };
     let topics = response.topics.into_iter().map(listing).collect::<Result<_>>()?;
     Ok((topics, response.next_token))
-}
-
-fn sick_broker(proto: &v1::SickBroker) -> Option<(u32, Sickness)> {
-    let sickness = Sickness {
-        symptom: Symptom::ALL
-            .into_iter()
-            .find(|known| known.name() == proto.symptom)?,
-        stage: if proto.severe { Stage::Severe } else { Stage::Mild },
-        since_ms: proto.since_ms,
-    };
-    Some((proto.broker_id, sickness))
-}
-
-pub(crate) async fn describe_cluster(channel: Channel, timeout: Duration) -> Result<ClusterDescription> {
-    let response = unary(channel, v1::DescribeClusterRequest {}, timeout).await?;
-    let described = |proto: v1::BrokerDescription| BrokerDescription {
-        broker_id: proto.broker_id,
-        alive: proto.alive,
-        address: proto.address,
-        directory_id: DirectoryId::from_slice(&proto.directory_id),
-        broker_epoch: proto.broker_epoch,
-        voter: proto.voter,
-        leaders: proto.leaders,
-        replicas: proto.replicas,
-        slow_disk: proto.slow_disk,
-    };
-    Ok(ClusterDescription {
-        cluster_id: ClusterId::from_slice(&response.cluster_id),
-        metadata_leader: broker(response.metadata_leader),
-        metadata_term: response.metadata_term,
-        metadata_index: response.metadata_index,
-        brokers: response.brokers.into_iter().map(described).collect(),
-        under_replicated: response.under_replicated,
-        under_min_isr: response.under_min_isr,
-        offline: response.offline,
-        answered_by: response.answered_by,
-        missing_voters: response.missing_voters,
-        feature_level: response.feature_level.max(1),
-    })
 }

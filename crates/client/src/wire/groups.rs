@@ -1,4 +1,4 @@
-//! The unary calls of the Groups service: coordinators, lists, descriptions, offsets.
+//! The unary calls of the Groups service: coordinators, lists, offsets.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use tidelog_types::{PartitionIndex, TopicId, TopicPartition};
 
 use super::session::{AssignedPartition, by_topic};
 use super::{RefusalWithHint, accepted, hint, id_bytes, malformed, next_page, topic_partition, unary};
-use crate::admin_types::{CommittedOffset, GroupDescription, GroupListing, GroupMember, WholeGroup};
+use crate::admin_types::CommittedOffset;
 use crate::connection::Channel;
 use crate::error::{Error, Result};
 use crate::metadata::LeaderHint;
@@ -142,7 +142,7 @@ pub(crate) async fn offsets(
         for offset in response.offsets {
             offsets
                 .committed
-                .push(committed(offset).map_err(RefusalWithHint::new)?);
+                .push(offset.try_into().map_err(RefusalWithHint::new)?);
         }
         let from_log_start = partitions(&response.from_log_start).map_err(RefusalWithHint::new)?;
         offsets.from_log_start.extend(from_log_start);
@@ -159,81 +159,11 @@ pub(crate) async fn list(
     channel: Channel,
     token: String,
     timeout: Duration,
-) -> Result<(Vec<GroupListing>, String)> {
+) -> Result<(Vec<v1::GroupSummary>, String)> {
     let page = Some(v1::PageRequest { size: 0, token });
     let response = unary(channel, v1::ListGroupsRequest { page }, timeout).await?;
     accepted(response.error)?;
-    let listing = |proto: v1::GroupSummary| GroupListing {
-        group_id: proto.group_id,
-        state: proto.state,
-        members: proto.members,
-    };
-    Ok((
-        response.groups.into_iter().map(listing).collect(),
-        response.next_token,
-    ))
-}
-
-pub(crate) async fn describe(
-    channel: Channel,
-    group: &str,
-    timeout: Duration,
-) -> Result<WholeGroup, RefusalWithHint> {
-    let mut message = v1::DescribeGroupRequest {
-        group_id: group.to_owned(),
-        page: None,
-    };
-    let mut whole: Option<v1::DescribeGroupResponse> = None;
-    loop {
-        let mut response = unary(channel.clone(), message.clone(), timeout).await?;
-        if let Some(error) = response.error {
-            return Err(error.into());
-        }
-        message.page = next_page(std::mem::take(&mut response.next_token));
-        let whole = match &mut whole {
-            None => whole.insert(response),
-            Some(whole) => {
-                whole.members.append(&mut response.members);
-                whole.offsets.append(&mut response.offsets);
-                whole
-            }
-        };
-        if message.page.is_none() {
-            return described(std::mem::take(whole)).map_err(RefusalWithHint::new);
-        }
-    }
-}
-
-fn described(response: v1::DescribeGroupResponse) -> Result<WholeGroup> {
-    let member = |proto: v1::GroupMember| {
-        Ok(GroupMember {
-            member_id: proto.member_id,
-            instance_id: proto.instance_id,
-            client_id: proto.client_id,
-            client_host: proto.client_host,
-            member_epoch: proto.member_epoch,
-            assigned: partitions(&proto.assigned)?,
-            target: partitions(&proto.target)?,
-            topics: proto.topics,
-            topic_regex: proto.topic_regex,
-        })
-    };
-    let description = GroupDescription {
-        group_id: response.group_id,
-        state: response.state,
-        assignor: response.assignor,
-        group_epoch: response.group_epoch,
-        members: response.members.into_iter().map(member).collect::<Result<_>>()?,
-        offsets: response
-            .offsets
-            .into_iter()
-            .map(committed)
-            .collect::<Result<_>>()?,
-    };
-    Ok(WholeGroup {
-        description,
-        uncommitted: partitions(&response.uncommitted)?,
-    })
+    Ok((response.groups, response.next_token))
 }
 
 pub(crate) async fn delete(channel: Channel, group: &str, timeout: Duration) -> Result<(), RefusalWithHint> {
@@ -244,15 +174,19 @@ pub(crate) async fn delete(channel: Channel, group: &str, timeout: Duration) -> 
     response.error.map_or(Ok(()), |error| Err(error.into()))
 }
 
-fn committed(proto: v1::CommittedOffset) -> Result<CommittedOffset> {
-    Ok(CommittedOffset {
-        partition: topic_partition(&proto.topic, proto.partition)?,
-        topic_id: TopicId::from_slice(&proto.topic_id),
-        offset: proto.offset,
-        leader_epoch: proto.leader_epoch,
-        metadata: proto.metadata,
-        committed_ms: proto.committed_ms,
-    })
+impl TryFrom<v1::CommittedOffset> for CommittedOffset {
+    type Error = Error;
+
+    fn try_from(proto: v1::CommittedOffset) -> Result<Self> {
+        Ok(Self {
+            partition: topic_partition(&proto.topic, proto.partition)?,
+            topic_id: TopicId::from_slice(&proto.topic_id),
+            offset: proto.offset,
+            leader_epoch: proto.leader_epoch,
+            metadata: proto.metadata,
+            committed_ms: proto.committed_ms,
+        })
+    }
 }
 
 /// Returns the partitions in a message, sorted.

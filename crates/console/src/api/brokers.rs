@@ -3,8 +3,7 @@
 use axum::Json;
 use serde_json::{Value, json};
 use tidelog_client::ErrorCode;
-use tidelog_client::admin::BrokerDescription;
-use tidelog_client::admin::v1::{DescribeHistoryRequest, Placement};
+use tidelog_client::admin::v1::{BrokerDescription, DescribeHistoryRequest, Placement};
 use tidelog_toolkit::moves::Survey;
 use tidelog_toolkit::verdict::sick;
 
@@ -83,13 +82,13 @@ pub(super) fn summary(snapshot: &Snapshot, broker: &BrokerDescription) -> Value 
         "address": broker.address,
         "alive": broker.alive,
         "down_since": snapshot.down_since_ms.get(&broker.broker_id).filter(|_| !broker.alive),
-        "leads_metadata": snapshot.cluster.metadata_leader == Some(broker.broker_id),
+        "leads_metadata": snapshot.cluster.leader() == Some(broker.broker_id),
         "slow_disk": broker.slow_disk,
         "sick": mark.map(|mark| mark.symptom.name()),
         "leaders": broker.leaders,
         "replicas": broker.replicas,
         "version": own.map(|own| &own.version),
-        "uptime_ms": own.map(|own| own.uptime.as_millis() as u64),
+        "uptime_ms": own.map(|own| own.uptime_ms),
         "disk_used_bytes": own.map(|own| own.disk_used_bytes),
         "disk_free_bytes": own.map(|own| own.disk_free_bytes),
     })

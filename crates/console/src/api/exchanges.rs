@@ -6,8 +6,11 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
-use tidelog_client::admin::{BindingEnd, ExchangeDescription, ExchangeMessage, Exchanges};
+use tidelog_client::admin::v1::ExchangeDescription;
+use tidelog_client::admin::v1::list_bindings_request::End;
+use tidelog_client::admin::{Exchanges, v1};
 use tidelog_client::{Arguments, Destination, ErrorCode, Exchange, ExchangeBinding};
+use tidelog_toolkit::admin::{ExchangesExt as _, encoded, non_empty};
 use tidelog_toolkit::exchanges::{
     arguments_from_json, binding_json, exchange_json, parse_argument, policy_json, queue_use_json, route_json,
 };
@@ -48,10 +51,10 @@ pub(super) async fn list(session: Session, mut query: Query) -> Answer {
     if let Some(vhost) = vhost {
         let queues = session.queues().await?;
         let vhosts = Vhosts::of(&queues);
-        all.retain(|one| vhosts.is_in(&one.exchange.name, &vhost));
+        all.retain(|one| vhosts.is_in(&one.exchange().name, &vhost));
     }
     let figure = |one: &&ExchangeDescription| one.binding_count as f64;
-    let (rows, total) = listing.apply(all.into_iter(), |one| &one.exchange.name, figure);
+    let (rows, total) = listing.apply(all.into_iter(), |one| &one.exchange().name, figure);
     let rows: Vec<_> = rows.into_iter().map(exchange_json).collect();
     Ok(Json(json!({"exchanges": rows, "total": total})))
 }
@@ -68,12 +71,16 @@ pub(super) async fn policies(session: Session, query: Query) -> Answer {
 
 pub(super) async fn describe(session: Session, PathParts(name): PathParts<String>, query: Query) -> Answer {
     query.allow(&[])?;
-    let found = routing(&session).describe(&name).await.map_err(failure)?;
+    let found = routing(&session)
+        .tools()
+        .describe_exchange(&name)
+        .await
+        .map_err(failure)?;
     Ok(Json(exchange_json(&found)))
 }
 
 pub(super) async fn bindings(session: Session, PathParts(name): PathParts<String>, query: Query) -> Answer {
-    page_of_bindings(&session, BindingEnd::Exchange(&name), &query).await
+    page_of_bindings(&session, End::Exchange(name.clone()), &query).await
 }
 
 pub(super) async fn bindings_of_queue(
@@ -81,13 +88,14 @@ pub(super) async fn bindings_of_queue(
     PathParts(name): PathParts<String>,
     query: Query,
 ) -> Answer {
-    let result = page_of_bindings(&session, BindingEnd::Queue(&name), &query).await;
+    let result = page_of_bindings(&session, End::Queue(name.clone()), &query).await;
     for_queue(&session, &name, result).await
 }
 
-async fn page_of_bindings(session: &Session, end: BindingEnd<'_>, query: &Query) -> Answer {
+async fn page_of_bindings(session: &Session, end: End, query: &Query) -> Answer {
     let token = page_token(query)?;
     let result = routing(session)
+        .tools()
         .bindings_page(end, PAGE_SIZE, token.as_deref())
         .await;
     let (found, next) = result.map_err(failure)?;
@@ -98,11 +106,12 @@ async fn page_of_bindings(session: &Session, end: BindingEnd<'_>, query: &Query)
 pub(super) async fn consumers(session: Session, PathParts(name): PathParts<String>, query: Query) -> Answer {
     let token = page_token(&query)?;
     let result = routing(&session)
+        .tools()
         .queue_use_page(&name, PAGE_SIZE, token.as_deref())
         .await;
-    let (found, next) = for_queue(&session, &name, result).await?;
+    let found = for_queue(&session, &name, result).await?;
     let mut shown = queue_use_json(&found);
-    shown["next"] = json!(next);
+    shown["next"] = json!(non_empty(found.next_token));
     Ok(Json(shown))
 }
 
@@ -142,12 +151,22 @@ pub(super) async fn publish(
             ));
         }
     };
-    let mut message = ExchangeMessage::new(new.key, body);
-    message.headers = arguments_from_json(&new.headers);
-    message.properties = arguments_from_json(&new.properties);
+    let message = v1::PublishRequest {
+        key: new.key,
+        body: body.into(),
+        headers: encoded(arguments_from_json(&new.headers)),
+        properties: encoded(arguments_from_json(&new.properties)),
+        ..Default::default()
+    };
     let exchange = &name;
     let is_routed = session
-        .change(|admin| async move { admin.exchanges(&new.vhost).publish(exchange, &message).await })
+        .change(|admin| async move {
+            admin
+                .exchanges(&new.vhost)
+                .tools()
+                .publish(exchange, &message)
+                .await
+        })
         .await
         .map_err(failure)?;
     Ok(Json(json!({"name": name, "routed": is_routed})))
@@ -183,7 +202,13 @@ pub(super) async fn delete(session: Session, PathParts(name): PathParts<String>,
     query.allow(&["if_unused"])?;
     let (exchange, if_unused) = (name.clone(), query.get::<bool>("if_unused")?.unwrap_or(false));
     session
-        .change(async move |admin| admin.exchanges("/").delete(&exchange, if_unused).await)
+        .change(async move |admin| {
+            admin
+                .exchanges("/")
+                .tools()
+                .delete_exchange(&exchange, if_unused)
+                .await
+        })
         .await?;
     Ok(Json(json!({ "name": name })))
 }
@@ -232,7 +257,7 @@ pub(super) async fn unbind(
 ) -> Answer {
     let binding = fields.with_source(&name)?;
     session
-        .change(async move |admin| admin.exchanges("/").unbind(&binding).await)
+        .change(async move |admin| admin.exchanges("/").tools().unbind(&binding).await)
         .await?;
     Ok(Json(json!({ "name": name })))
 }

@@ -6,8 +6,8 @@ use axum::Json;
 use serde::Serialize;
 use serde_json::json;
 use tidelog_client::ErrorCode;
-use tidelog_client::admin::WholeGroup;
-use tidelog_client::admin::v1::DescribeHistoryRequest;
+use tidelog_client::admin::v1::{DescribeGroupResponse, DescribeHistoryRequest};
+use tidelog_toolkit::admin::{AdminExt as _, each_partition, partitions_in};
 use tidelog_toolkit::lag::{self, TopicFigures, known_lag_of, lag_of, partitions_of, readable};
 
 use super::Answer;
@@ -62,8 +62,8 @@ struct Progress<'a> {
 }
 
 /// Describes a group. If it does not exist, the error suggests a similar name.
-pub(super) async fn find(session: &Session, name: &str) -> Result<WholeGroup, ApiError> {
-    match session.admin().describe_whole_group(name).await {
+pub(super) async fn find(session: &Session, name: &str) -> Result<DescribeGroupResponse, ApiError> {
+    match session.admin().tools().describe_group(name).await {
         Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => {
             let snapshot = session.snapshot().await?;
             let names = snapshot.groups.iter().map(|group| group.group_id.as_str());
@@ -80,21 +80,18 @@ pub(super) async fn find(session: &Session, name: &str) -> Result<WholeGroup, Ap
 
 pub(super) async fn describe(session: Session, PathParts(name): PathParts<String>, query: Query) -> Answer {
     query.allow(&[])?;
-    let (whole, snapshot) = tokio::try_join!(find(&session, &name), session.snapshot())?;
-    let bounds = readable(&session.admin(), partitions_of(&whole)).await;
-    let group = &whole.description;
+    let (group, snapshot) = tokio::try_join!(find(&session, &name), session.snapshot())?;
+    let bounds = readable(&session.admin(), partitions_of(&group)).await;
+
     let owners = group.members.iter().flat_map(|member| {
-        member
-            .assigned
-            .iter()
-            .map(|partition| (partition, member.member_id.as_str()))
+        partitions_in(&member.assigned).map(|partition| (partition, member.member_id.as_str()))
     });
     let owners: BTreeMap<_, _> = owners.collect();
     let progress = |offsets: lag::Progress| Progress {
         member: owners.get(&offsets.partition).copied(),
         offsets,
     };
-    let partitions: Vec<_> = lag::progress(&whole, &bounds).into_iter().map(progress).collect();
+    let partitions: Vec<_> = lag::progress(&group, &bounds).into_iter().map(progress).collect();
     let mut lags: BTreeMap<Option<&str>, Vec<Option<u64>>> = BTreeMap::new();
     for partition in &partitions {
         lags.entry(partition.member)
@@ -106,7 +103,7 @@ pub(super) async fn describe(session: Session, PathParts(name): PathParts<String
             "id": member.member_id,
             "client_id": member.client_id,
             "host": member.client_host,
-            "partitions": member.assigned.len(),
+            "partitions": each_partition(&member.assigned).count(),
             "lag": lag::sum(lags.get(&Some(member.member_id.as_str())).into_iter().flatten().copied()),
         })
     });
@@ -148,7 +145,7 @@ pub(super) async fn describe(session: Session, PathParts(name): PathParts<String
 /// Deletes a group without members, and its offsets.
 pub(super) async fn delete(session: Session, PathParts(name): PathParts<String>, query: Query) -> Answer {
     query.allow(&[])?;
-    let group = find(&session, &name).await?.description.group_id;
+    let group = find(&session, &name).await?.group_id;
     session
         .change(async move |admin| admin.delete_group(&group).await)
         .await?;

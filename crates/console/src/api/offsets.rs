@@ -11,6 +11,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tidelog_client::admin::{PartitionIndex, TopicName};
 use tidelog_client::{ErrorCode, TopicPartition};
+use tidelog_toolkit::admin::AdminExt as _;
 use tidelog_toolkit::position::Position;
 use tidelog_toolkit::reset::{Plan, Reset, ResetError, SkipLimit, Target, positions};
 use tidelog_toolkit::verdict::counted;
@@ -109,7 +110,7 @@ pub(super) async fn set(
     // With named topics, the group need not exist yet.
     let names_topics = change.topic.is_some() || change.plan.is_some();
     let members = match groups::find(&session, &name).await {
-        Ok(group) => group.description.members,
+        Ok(group) => group.members,
         Err(error) if error.status == StatusCode::NOT_FOUND && names_topics => Vec::new(),
         Err(error) => return Err(error),
     };
@@ -132,7 +133,7 @@ pub(super) async fn set(
                 .with_detail("skipped", refused.skipped)
         })?;
         session
-            .change(async move |admin| admin.commit_copied_offsets(&name, offsets).await)
+            .change(async move |admin| admin.tools().commit_copied_offsets(&name, offsets).await)
             .await?;
     }
     let rows = reset.partitions.iter().map(|(partition, new)| {

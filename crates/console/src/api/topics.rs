@@ -8,7 +8,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tidelog_client::admin::v1::DescribeHistoryRequest;
 use tidelog_client::admin::{
-    ConfigChange, ConfigSource, InvalidName, NewPartitions, PartitionDescription, TopicId, TopicKey,
+    ConfigSource, InvalidName, NewPartitions, PartitionDescription, TopicId, TopicKey, v1,
 };
 use tidelog_client::{ErrorCode, NewTopic};
 use tidelog_toolkit::admin::AdminExt as _;
@@ -240,16 +240,15 @@ pub(super) async fn alter(
     let topic = name.clone();
     match (alteration.configs, alteration.partitions) {
         (Some(configs), None) => {
-            let change =
-                configs.into_iter().fold(
-                    ConfigChange::default(),
-                    |change, (name, value)| match config_text(&name, value) {
-                        Some(value) => change.set(name, value),
-                        None => change.remove(name),
-                    },
-                );
+            let mut change = v1::AlterTopicConfigsRequest::default();
+            for (name, value) in configs {
+                match config_text(&name, value) {
+                    Some(value) => drop(change.set.insert(name, value)),
+                    None => change.remove.push(name),
+                }
+            }
             session
-                .change(async move |admin| admin.alter_topic_configs(&topic, change).await)
+                .change(async move |admin| admin.tools().alter_topic_configs(&topic, change).await)
                 .await?;
         }
         (None, Some(total)) => add_partitions(&session, topic, total, alteration.force).await?,

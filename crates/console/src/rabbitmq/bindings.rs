@@ -6,7 +6,7 @@ use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Map, Value, json};
-use tidelog_client::admin::BindingEnd;
+use tidelog_client::admin::v1::list_bindings_request::End;
 use tidelog_client::{Destination, ExchangeBinding};
 use tidelog_toolkit::admin::ExchangesExt as _;
 use tidelog_toolkit::definitions::{BindingEntry, Topology};
@@ -32,7 +32,11 @@ pub(super) async fn from_exchange(call: Call) -> Answer {
         return send(&call, implicit(&topology)).await;
     }
     let _turn = call.turn().await;
-    let found = call.routing().bindings(BindingEnd::Exchange(call.name())).await;
+    let found = call
+        .routing()
+        .tools()
+        .bindings(End::Exchange(call.name().to_owned()))
+        .await;
     send(&call, entries(&call, found)?).await
 }
 
@@ -47,7 +51,11 @@ pub(super) async fn to_exchange(call: Call) -> Answer {
 
 pub(super) async fn to_queue(call: Call) -> Answer {
     let _turn = call.turn().await;
-    let found = call.routing().bindings(BindingEnd::Queue(call.name())).await;
+    let found = call
+        .routing()
+        .tools()
+        .bindings(End::Queue(call.name().to_owned()))
+        .await;
     let mut all = vec![BindingEntry::implicit(call.vhost(), call.name())];
     all.extend(entries(&call, found)?);
     send(&call, all).await
@@ -82,7 +90,7 @@ pub(super) async fn bind(call: Call, fields: Fields) -> Answer {
 pub(super) async fn unbind(call: Call) -> Answer {
     let found = find(&call).await?;
     let binding = requested(&call, &found.routing_key, &found.arguments)?;
-    call.change(async move |routing| routing.unbind(&binding).await)
+    call.change(async move |routing| routing.tools().unbind(&binding).await)
         .await?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }
@@ -104,7 +112,12 @@ async fn of_both_ends(call: &Call) -> Result<Vec<BindingEntry>, Error> {
         "q" if call.part("source") == DEFAULT => {
             return Ok(vec![BindingEntry::implicit(call.vhost(), call.name())]);
         }
-        "q" => call.routing().bindings(BindingEnd::Queue(call.name())).await,
+        "q" => {
+            call.routing()
+                .tools()
+                .bindings(End::Queue(call.name().to_owned()))
+                .await
+        }
         "e" => call.routing().tools().bindings_to_exchange(call.name()).await,
         _ => return Err(Error::missing()),
     };

@@ -8,8 +8,8 @@ use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use serde_json::{Value, json};
 use tidelog_client::ErrorCode;
-use tidelog_client::admin::{BrokerDescription, BrokerReport};
-use tidelog_toolkit::admin::{AdminExt as _, non_empty};
+use tidelog_client::admin::v1::BrokerDescription;
+use tidelog_toolkit::admin::{AdminExt as _, BrokerReport, non_empty};
 use tidelog_toolkit::definitions::{PRODUCT, RABBITMQ_VERSION};
 use tidelog_types::{AclOperation, TroubleKind};
 
@@ -125,7 +125,7 @@ pub(super) async fn alarms(call: Call) -> Answer {
 }
 
 async fn cluster_name(call: &Call) -> Result<String, Error> {
-    let id = call.session.admin().describe_cluster().await?.cluster_id;
+    let id = call.session.admin().tools().describe_cluster().await?.id();
     Ok(id.map_or_default(|id| id.to_string()))
 }
 
@@ -134,7 +134,7 @@ async fn all_nodes(call: &Call) -> Result<Vec<Value>, Error> {
     let show = |broker: &BrokerDescription| {
         let mut shown = json!({"name": node_name(broker.broker_id), "type": "disc", "running": broker.alive});
         if let Some(report) = snapshot.figures.get(&broker.broker_id) {
-            shown["uptime"] = json!(report.figures.uptime.as_millis() as u64);
+            shown["uptime"] = json!(report.figures.uptime_ms);
             shown["disk_free"] = json!(report.figures.disk_free_bytes);
             shown["disk_free_alarm"] = json!(is_full(report));
             shown["mem_alarm"] = json!(false);

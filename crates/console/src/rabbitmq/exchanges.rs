@@ -4,6 +4,7 @@ use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use serde_json::{Value, json};
 use tidelog_client::Exchange;
+use tidelog_toolkit::admin::ExchangesExt as _;
 use tidelog_toolkit::definitions::ExchangeEntry;
 
 use super::call::{Call, Fields, declared};
@@ -23,7 +24,8 @@ pub(super) async fn describe(call: Call) -> Answer {
         let [default, ..] = ExchangeEntry::built_in(call.vhost());
         return call.show(json!(default));
     }
-    let found = optional(call.routing().describe(call.name()).await)?.ok_or_else(Error::missing)?;
+    let found =
+        optional(call.routing().tools().describe_exchange(call.name()).await)?.ok_or_else(Error::missing)?;
     call.show(exchange_json(&call.names().exchange(&found)))
 }
 
@@ -43,7 +45,12 @@ pub(super) async fn declare(call: Call, fields: Fields) -> Answer {
         .into_iter()
         .map(|(name, value)| (name, text(value)))
         .collect();
-    let existed = call.routing().describe(call.name()).await.is_ok();
+    let existed = call
+        .routing()
+        .tools()
+        .describe_exchange(call.name())
+        .await
+        .is_ok();
     call.change(async move |routing| routing.declare(&exchange).await)
         .await?;
     Ok(declared(existed))
@@ -51,8 +58,8 @@ pub(super) async fn declare(call: Call, fields: Fields) -> Answer {
 
 pub(super) async fn delete(call: Call) -> Answer {
     let (name, if_unused) = (call.name().to_owned(), call.flag("if-unused")?);
-    optional(call.routing().describe(&name).await)?.ok_or_else(Error::missing)?;
-    call.change(async move |routing| routing.delete(&name, if_unused).await)
+    optional(call.routing().tools().describe_exchange(&name).await)?.ok_or_else(Error::missing)?;
+    call.change(async move |routing| routing.tools().delete_exchange(&name, if_unused).await)
         .await?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }

@@ -3,7 +3,7 @@
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use serde_json::json;
-use tidelog_client::admin::Policy;
+use tidelog_toolkit::admin::{ExchangesExt as _, new_policy};
 use tidelog_toolkit::definitions::{PolicyEntry, policies};
 use tidelog_toolkit::exchanges::arguments_from_json;
 
@@ -23,7 +23,7 @@ pub(super) async fn describe<const OPERATOR: bool>(call: Call) -> Answer {
 pub(super) async fn set<const OPERATOR: bool>(call: Call, fields: Fields) -> Answer {
     let pattern = fields.text("pattern")?;
     let pattern = pattern.ok_or_else(|| Error::invalid("a policy needs the field \"pattern\""))?;
-    let mut policy = Policy::new(
+    let mut policy = new_policy(
         call.name(),
         pattern,
         arguments_from_json(&fields.table("definition")?),
@@ -36,9 +36,9 @@ pub(super) async fn set<const OPERATOR: bool>(call: Call, fields: Fields) -> Ans
         .text("apply-to")?
         .unwrap_or("all")
         .clone_into(&mut policy.apply_to);
-    policy.is_operator = OPERATOR;
+    policy.operator = OPERATOR;
     let existed = find(&call, OPERATOR).await?.is_some();
-    call.change(async move |routing| routing.set_policy(&policy).await)
+    call.change(async move |routing| routing.tools().set_policy(&policy).await)
         .await?;
     Ok(declared(existed))
 }
@@ -46,7 +46,7 @@ pub(super) async fn set<const OPERATOR: bool>(call: Call, fields: Fields) -> Ans
 pub(super) async fn delete<const OPERATOR: bool>(call: Call) -> Answer {
     let (name, existed) = (call.name().to_owned(), find(&call, OPERATOR).await?.is_some());
     // A caller without the right sees no policy, and must not take 404 for a deletion.
-    call.change(async move |routing| routing.delete_policy(&name, OPERATOR).await)
+    call.change(async move |routing| routing.tools().delete_policy(&name, OPERATOR).await)
         .await?;
     existed
         .then(|| StatusCode::NO_CONTENT.into_response())

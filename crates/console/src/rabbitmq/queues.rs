@@ -7,8 +7,7 @@ use axum::response::IntoResponse;
 use futures::{StreamExt, TryStreamExt, stream};
 use serde_json::{Value, json};
 use tidelog_client::QueueDeclaration;
-use tidelog_client::admin::QueueConsumer;
-use tidelog_client::admin::v1::VhostQueue;
+use tidelog_client::admin::v1::{QueueConsumer, VhostQueue};
 use tidelog_toolkit::admin::{ExchangesExt as _, arguments_of, non_empty};
 use tidelog_toolkit::definitions::{Names, ROOT};
 use tidelog_toolkit::exchanges::{arguments_from_json, arguments_json};
@@ -142,7 +141,14 @@ async fn consumers_of(call: &Call, queue: &VhostQueue) -> Result<Vec<QueueConsum
     if queue.consumer_count == 0 {
         return Ok(Vec::new());
     }
-    match call.session.admin().exchanges(ROOT).queue_use(&queue.name).await {
+    match call
+        .session
+        .admin()
+        .exchanges(ROOT)
+        .tools()
+        .queue_use(&queue.name)
+        .await
+    {
         Err(error) if error.is_denied() => Ok(Vec::new()),
         result => Ok(optional(result)?.unwrap_or_default().consumers),
     }

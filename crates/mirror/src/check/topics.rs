@@ -230,9 +230,13 @@ async fn records(source: &mut Source, places: &[Place], all: &mut Remarks, show:
 }
 
 async fn disks(admin: &Admin, size_bytes: u64, all: &mut Remarks) -> Result<()> {
-    let (brokers, mut free_bytes) = (admin.describe_cluster().await?.brokers, 0);
+    let (brokers, mut free_bytes) = (admin.tools().describe_cluster().await?.brokers, 0);
     for broker in brokers.iter().filter(|broker| broker.alive) {
-        free_bytes += admin.describe_broker(&broker.address).await?.disk_free_bytes;
+        free_bytes += admin
+            .tools()
+            .describe_broker(&broker.address)
+            .await?
+            .disk_free_bytes;
     }
     let needed = size_bytes.saturating_mul(brokers.len().min(3) as u64);
     if needed > free_bytes {

@@ -108,7 +108,7 @@ impl Tools<'_> {
 
     async fn refill(self, topic: &str, point_ms: Option<i64>, accept_loss: bool) -> Result<Vec<Replica>> {
         let (brokers, description) = (
-            self.0.describe_cluster().await?.brokers,
+            self.describe_cluster().await?.brokers,
             self.0.describe_topic(topic).await?,
         );
         let mut orders = Orders::new();
@@ -194,7 +194,6 @@ impl Tools<'_> {
     pub async fn preview_retention(self) -> Result<Option<BTreeMap<String, ExpiredRecords>>> {
         let (mut topics, mut rests) = (BTreeMap::<_, ExpiredRecords>::new(), false);
         for broker in self
-            .0
             .describe_cluster()
             .await?
             .brokers

@@ -18,7 +18,7 @@ const MAX_IDS: usize = 10_000;
 impl Tools<'_> {
     /// Lists the connections at each live broker, by the broker's id.
     pub async fn list_connections(self) -> Result<BTreeMap<u32, Result<Vec<ConnectionListing>>>> {
-        let brokers = self.0.describe_cluster().await?.brokers.into_iter();
+        let brokers = self.describe_cluster().await?.brokers.into_iter();
         let quick = &self.0.clone().timeout(PAGE_TIMEOUT);
         let lists = brokers.filter(|broker| broker.alive).map(|broker| async move {
             let request = v1::ListConnectionsRequest::default();
@@ -44,7 +44,7 @@ impl Tools<'_> {
             })?;
             by_broker.entry(broker).or_default().push(id.clone());
         }
-        let brokers = self.0.describe_cluster().await?.brokers.into_iter();
+        let brokers = self.describe_cluster().await?.brokers.into_iter();
         let calls = brokers
             .filter_map(|broker| Some(self.close_at(by_broker.remove(&broker.broker_id)?, broker.address)));
         join_all(calls).await.into_iter().sum()

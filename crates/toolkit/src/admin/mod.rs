@@ -2,7 +2,9 @@
 //! the generated messages. A tool that alone needs a call uses `Admin::call` itself.
 
 mod bucket;
+mod cluster;
 mod connections;
+mod groups;
 mod letters;
 mod load;
 mod mirrors;
@@ -22,6 +24,8 @@ use tidelog_client::{Admin, Error, ErrorKind, Result};
 use tidelog_types::TopicId;
 
 pub use self::bucket::{ExpiredRecords, TopicCopy};
+pub use self::cluster::{BrokerReport, topic_settings};
+pub use self::groups::{each_partition, partitions_in};
 pub use self::letters::DeadLetters;
 pub use self::load::{progress_of, unknown_partitions};
 pub use self::mirrors::{MirrorExt, MirrorTopic};
@@ -30,8 +34,7 @@ pub use self::queues::{EntryPage, QueueEntry, dead_letters_to, queue_setting};
 pub use self::rules::{AclNames, AclResource, AclRule};
 pub use self::schemas::settings_of;
 pub use self::security::{NewCredential, Password, QuotaRate, secret_of};
-pub use self::transactions::each_partition;
-pub use self::vhosts::{ExchangesExt, VhostTools, arguments_of};
+pub use self::vhosts::{ExchangesExt, MAX_BODY_BYTES, VhostTools, arguments_of, encoded, new_policy};
 
 /// Timeout for one broker, which may itself wait for a queue's new coordinator.
 const QUEUE_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(15);

@@ -174,7 +174,7 @@ impl Tools<'_> {
             )));
         }
         // An older broker would ignore the field.
-        if self.0.describe_cluster().await?.feature_level < STORAGE_LEVEL {
+        if self.describe_cluster().await?.feature_level < STORAGE_LEVEL {
             return Err(invalid(format!(
                 "a quota of stored bytes needs feature level {STORAGE_LEVEL}: finish the cluster's upgrade"
             )));

@@ -1,6 +1,5 @@
 //! Lists and aborts transactions.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::future::try_join_all;
@@ -11,14 +10,6 @@ use super::Tools;
 
 /// Timeout for one broker, which may itself wait for a coordinator.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(12);
-
-/// Returns the topic and the number of each partition, in their order.
-pub fn each_partition(topics: &[v1::TopicPartitions]) -> impl Iterator<Item = (&str, u32)> {
-    let all = topics
-        .iter()
-        .flat_map(|one| one.partitions.iter().map(|number| (one.topic.as_str(), *number)));
-    BTreeSet::from_iter(all).into_iter()
-}
 
 impl Tools<'_> {
     /// Lists the ids that have a transaction open or ending. With `all`, it lists idle ones too.
@@ -49,7 +40,7 @@ impl Tools<'_> {
     /// Lists the transactions that no coordinator will end, by partition. It fails if a live broker
     /// does not respond.
     pub async fn list_hanging_transactions(self) -> Result<Vec<v1::HangingTransaction>> {
-        let brokers = self.0.describe_cluster().await?.brokers.into_iter();
+        let brokers = self.describe_cluster().await?.brokers.into_iter();
         let calls = brokers.filter(|broker| broker.alive).map(|broker| async move {
             let found = self
                 .0

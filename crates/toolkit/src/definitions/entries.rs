@@ -3,8 +3,9 @@
 
 use serde::Serialize;
 use serde_json::{Map, Value};
-use tidelog_client::admin::Policy;
+use tidelog_client::admin::v1::Policy;
 
+use crate::admin::arguments_of;
 use crate::exchanges::arguments_json;
 
 /// The exchanges that every vhost has, with their types.
@@ -89,10 +90,10 @@ impl PolicyEntry {
             rule: PolicyRule {
                 pattern: policy.pattern.clone(),
                 apply_to: policy.apply_to.clone(),
-                definition: arguments_json(&policy.definition),
+                definition: arguments_json(&arguments_of(&policy.definition)),
                 priority: policy.priority,
             },
-            is_operator: policy.is_operator,
+            is_operator: policy.operator,
         }
     }
 }

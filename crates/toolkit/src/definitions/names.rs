@@ -6,8 +6,7 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use serde_json::{Map, Value};
-use tidelog_client::admin::ExchangeDescription;
-use tidelog_client::admin::v1::VhostQueue;
+use tidelog_client::admin::v1::{ExchangeDescription, VhostQueue};
 use tidelog_client::{Destination, ExchangeBinding};
 
 use super::entries::{BindingEntry, DestinationKind, ExchangeEntry, QueueEntry, is_built_in};
@@ -47,7 +46,7 @@ impl Names {
 
     /// Notes an exchange's vhost. A built-in one, such as `shop.amq.topic`, has that in its name.
     pub(super) fn note_exchange(&mut self, one: &ExchangeDescription) {
-        let full = one.exchange.name.as_str();
+        let full = one.exchange().name.as_str();
         match (one.vhost.as_deref(), full.split_once('.')) {
             (Some(ROOT), _) if self.only.is_none() => {
                 self.root_exchanges.insert(full.to_owned());
@@ -114,12 +113,10 @@ impl Names {
     }
 
     pub fn exchange(&self, one: &ExchangeDescription) -> ExchangeEntry {
-        let exchange = &one.exchange;
+        let exchange = one.exchange();
         let (vhost, name) = self.place_of_exchange(&exchange.name);
-        let own = exchange.arguments.iter();
-        let mut arguments: Map<_, _> = own
-            .map(|(name, text)| (name.clone(), Value::from(text.as_str())))
-            .collect();
+        let own = exchange.texts().into_iter();
+        let mut arguments: Map<_, _> = own.map(|(name, text)| (name, Value::from(text))).collect();
         if let Some(full) = &exchange.alternate {
             let prefix = &exchange.name[..exchange.name.len() - name.len()];
             let alternate = match full.strip_prefix(prefix).unwrap_or(full) {

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use tidelog_client::admin::v1::VhostQueue;
-use tidelog_client::admin::{ExchangeDescription, Exchanges};
+use tidelog_client::admin::Exchanges;
+use tidelog_client::admin::v1::{ExchangeDescription, VhostQueue};
 use tidelog_client::{Admin, Result};
 
 use super::entries::{BindingEntry, ExchangeEntry, PolicyEntry};
@@ -29,11 +29,11 @@ impl Topology {
         let (routing, mut names) = (admin.exchanges(scope), Names::within(scope));
         let (mut queues, mut exchanges, policies) = tokio::try_join!(
             routing.tools().list_queues(),
-            routing.list(),
+            routing.tools().list_exchanges(),
             policies(admin, vhost)
         )?;
-        let sns_topics = exchanges.extract_if(.., |one| one.exchange.kind == "sns");
-        let sns_topics = sns_topics.map(|one| one.exchange.name).collect();
+        let sns_topics = exchanges.extract_if(.., |one| one.exchange().kind == "sns");
+        let sns_topics = sns_topics.map(|one| one.exchange().name.clone()).collect();
         for queue in &queues {
             names.note_vhost(&queue.vhost, &queue.name);
         }
@@ -93,7 +93,7 @@ impl Topology {
 
 /// Reads the policies of both kinds, of one vhost or of all.
 pub async fn policies(admin: &Admin, vhost: Option<&str>) -> Result<Vec<PolicyEntry>> {
-    let all = admin.exchanges(vhost.unwrap_or(ROOT)).policies().await?;
+    let all = admin.exchanges(vhost.unwrap_or(ROOT)).tools().policies().await?;
     let own = all.iter().filter(|one| vhost != Some(ROOT) || one.vhost == ROOT);
     Ok(own
         .map(|one| PolicyEntry::new(vhost.unwrap_or(&one.vhost), one))

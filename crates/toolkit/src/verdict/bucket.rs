@@ -106,33 +106,23 @@ fn finding(
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
     use std::time::Duration;
 
-    use tidelog_client::admin::{BrokerFigures, BrokerReport};
+    use tidelog_client::admin::v1::DescribeBrokerResponse;
     use tidelog_types::advice::Explanation;
 
     use super::*;
+    use crate::admin::BrokerReport;
 
     fn figures(buckets: impl IntoIterator<Item = Option<BucketReport>>) -> Figures {
         let report = |broker_id, bucket| BrokerReport {
-            figures: BrokerFigures {
+            figures: DescribeBrokerResponse {
                 broker_id,
-                version: String::new(),
-                uptime: Duration::ZERO,
-                disk_total_bytes: 0,
-                disk_free_bytes: 0,
-                disk_used_bytes: 0,
-                troubles: Vec::new(),
-                standing: None,
                 feature_level: 5,
+                ..Default::default()
             },
-            troubles: Vec::new(),
-            warnings: Vec::new(),
-            replacements: BTreeMap::new(),
-            sick_broker: None,
             bucket,
-            shared_limits: Vec::new(),
+            ..Default::default()
         };
         (1..)
             .zip(buckets)

@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use tidelog_client::Admin;
-use tidelog_client::admin::ClusterDescription;
-use tidelog_client::admin::v1::{GroupLoad, TopicLag};
+use tidelog_client::admin::v1::{DescribeClusterResponse, GroupLoad, TopicLag};
 use tidelog_types::RetentionRisk;
 use tidelog_types::printable::Printable;
 
@@ -24,7 +23,7 @@ const RECENT_LOSS_MS: i64 = 24 * 60 * 60 * 1000;
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Returns the groups of all brokers that respond.
-pub async fn loads(admin: &Admin, cluster: &ClusterDescription) -> Vec<GroupLoad> {
+pub async fn loads(admin: &Admin, cluster: &DescribeClusterResponse) -> Vec<GroupLoad> {
     let admin = admin.clone().timeout(TIMEOUT);
     let live = cluster.brokers.iter().filter(|broker| broker.alive);
     let loads = join_all(live.map(|broker| admin.tools().describe_load(&broker.address))).await;

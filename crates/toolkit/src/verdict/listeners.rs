@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use tidelog_client::Admin;
-use tidelog_client::admin::v1::DescribeBrokerRequest;
-use tidelog_client::admin::{ClusterDescription, Route};
+use tidelog_client::admin::Route;
+use tidelog_client::admin::v1::{DescribeBrokerRequest, DescribeClusterResponse};
 
 use super::{Figures, HealthFinding, Severity};
 use crate::FindingKind;
@@ -23,7 +23,7 @@ const MAX_CONCURRENT_REQUESTS: usize = 16;
 pub type Listeners = BTreeMap<u32, BTreeMap<String, u64>>;
 
 /// Asks the brokers that have given their figures. One that reports no listeners is left out.
-pub async fn describe(admin: &Admin, cluster: &ClusterDescription, figures: &Figures) -> Listeners {
+pub async fn describe(admin: &Admin, cluster: &DescribeClusterResponse, figures: &Figures) -> Listeners {
     let admin = admin.clone().timeout(TIMEOUT);
     let mut requests = Vec::new();
     for broker in cluster
@@ -46,7 +46,7 @@ pub async fn describe(admin: &Admin, cluster: &ClusterDescription, figures: &Fig
 }
 
 /// Returns a finding for each listener that a live broker lacks.
-pub fn findings(cluster: &ClusterDescription, listeners: &Listeners) -> Vec<HealthFinding> {
+pub fn findings(cluster: &DescribeClusterResponse, listeners: &Listeners) -> Vec<HealthFinding> {
     if cluster
         .answered_by
         .as_ref()
@@ -74,7 +74,7 @@ pub fn findings(cluster: &ClusterDescription, listeners: &Listeners) -> Vec<Heal
 }
 
 /// Returns a finding for each live broker that advertises the address of an earlier one.
-fn shared_addresses(cluster: &ClusterDescription) -> impl Iterator<Item = HealthFinding> {
+fn shared_addresses(cluster: &DescribeClusterResponse) -> impl Iterator<Item = HealthFinding> {
     let mut owners = BTreeMap::new();
     let live = cluster
         .brokers

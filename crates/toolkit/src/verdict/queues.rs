@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashSet};
 
 use futures::StreamExt;
 use tidelog_client::Admin;
-use tidelog_client::admin::BindingEnd;
+use tidelog_client::admin::v1::list_bindings_request::End;
 use tidelog_client::admin::v1::{DescribeQueueResponse, Hindrance, QueueSummary};
 use tidelog_types::HindranceKind;
 use tidelog_types::advice::{Explanation, HasAdvice};
@@ -13,7 +13,7 @@ use tidelog_types::setting::queue::{DEAD_LETTER_EXCHANGE, TIME_TO_LIVE_MS};
 
 use super::{HealthFinding, sentence};
 use crate::FindingKind;
-use crate::admin::{AdminExt as _, non_empty};
+use crate::admin::{AdminExt as _, ExchangesExt as _, non_empty};
 use crate::units::rough_duration;
 
 /// The first feature level that has queues.
@@ -98,13 +98,14 @@ async fn late_timer(admin: &Admin, queue: &QueueSummary, lead_ms: i64) -> Option
 /// at the exchanges with the most bindings.
 pub async fn stopped_bindings(admin: &Admin) -> Vec<String> {
     let exchanges = &admin.exchanges("/");
-    let mut bound = exchanges.list().await.unwrap_or_default();
+    let mut bound = exchanges.tools().list_exchanges().await.unwrap_or_default();
     bound.retain(|one| one.binding_count > 0);
     bound.sort_by_key(|one| std::cmp::Reverse(one.binding_count));
     let looks = bound.iter().take(MAX_EXCHANGES).map(|one| async move {
-        let name = &one.exchange.name;
+        let name = &one.exchange().name;
         let (page, _) = exchanges
-            .bindings_page(BindingEnd::Exchange(name), 0, None)
+            .tools()
+            .bindings_page(End::Exchange(name.to_owned()), 0, None)
             .await
             .ok()?;
         let user = page.into_iter().find(|binding| binding.is_stopped)?.creator?;

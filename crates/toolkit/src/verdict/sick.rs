@@ -2,16 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_client::admin::{BrokerReport, ClusterDescription};
+use crate::admin::BrokerReport;
+use tidelog_client::admin::v1::DescribeClusterResponse;
 use tidelog_types::sickness::{Sickness, Stage, Symptom};
 
 /// Returns a broker's mark, as the metadata leader knows it, or else another broker.
 pub fn mark(
-    cluster: &ClusterDescription,
+    cluster: &DescribeClusterResponse,
     figures: &BTreeMap<u32, BrokerReport>,
     id: u32,
 ) -> Option<Sickness> {
-    let leader = cluster.metadata_leader.and_then(|leader| figures.get(&leader));
+    let leader = cluster.leader().and_then(|leader| figures.get(&leader));
     let (sick, mark) = leader.or_else(|| figures.values().next())?.sick_broker?;
     (sick == id).then_some(mark)
 }

@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use tidelog_client::admin::ClusterDescription;
-use tidelog_client::admin::v1::{HangingTransaction, QueueSummary};
+use tidelog_client::admin::v1::{DescribeClusterResponse, HangingTransaction, QueueSummary};
 use tidelog_client::{Admin, ErrorKind};
 use tidelog_types::Printable;
 
@@ -18,7 +17,7 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Returns an error for each of the first partitions in which a transaction hangs, or a warning if
 /// the brokers cannot tell. The caller needs the right to describe the cluster.
-pub async fn findings(admin: &Admin, cluster: &ClusterDescription) -> Vec<HealthFinding> {
+pub async fn findings(admin: &Admin, cluster: &DescribeClusterResponse) -> Vec<HealthFinding> {
     if cluster.feature_level < FEATURE_LEVEL {
         return Vec::new();
     }

@@ -1,29 +1,14 @@
 //! Names the partitions that cannot be read or written.
 
-use std::time::Duration;
-
-use tidelog_client::Admin;
-use tidelog_client::admin::{ClusterDescription, UnavailablePartition};
+use tidelog_client::admin::v1::{DescribeClusterResponse, UnavailablePartition};
 
 use super::{HealthFinding, first_names};
 use crate::FindingKind;
 
-/// Time that the cluster gets to name them.
-const TIMEOUT: Duration = Duration::from_secs(2);
-
-/// Returns the partitions behind the cluster's counts. After an error, the counts stand alone.
-pub async fn list(admin: &Admin, cluster: &ClusterDescription) -> Vec<UnavailablePartition> {
-    if cluster.offline == 0 && cluster.under_min_isr == 0 {
-        return Vec::new();
-    }
-    let admin = admin.clone().timeout(TIMEOUT);
-    admin.list_unavailable_partitions().await.unwrap_or_default()
-}
-
 /// Adds names to the findings that count these partitions.
 pub fn add_names(
     findings: &mut [HealthFinding],
-    cluster: &ClusterDescription,
+    cluster: &DescribeClusterResponse,
     listed: &[UnavailablePartition],
 ) {
     for (kind, offline, total) in [

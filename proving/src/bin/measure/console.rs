@@ -12,6 +12,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use serde_json::Value;
 use tidelog_client::{Client, NewTopic, Record};
 use tidelog_tests::cluster::{Cluster, http_get};
+use tidelog_toolkit::admin::AdminExt as _;
 
 use crate::table::Table;
 use crate::throughput::bench;
@@ -91,6 +92,7 @@ async fn screens(options: &Options) -> Result<()> {
                     .map(|partition| (partition, 0));
                 client
                     .admin()
+                    .tools()
                     .commit_group_offsets(&format!("g-{number}"), offsets)
                     .await?;
             }

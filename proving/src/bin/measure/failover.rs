@@ -11,6 +11,7 @@ use tidelog_tests::cluster::{Cluster, READY};
 use tidelog_tests::links::{Links, start_cluster};
 use tidelog_tests::scenario::{Probes, in_sync};
 use tidelog_tests::wait;
+use tidelog_toolkit::admin::AdminExt as _;
 
 const TOPIC: &str = "failover";
 const PARTITIONS: u32 = 6;
@@ -136,7 +137,7 @@ impl Bench {
         let admin = self.client.admin();
         wait::until("a leader that fits", TIMEOUT, async || {
             let topic = admin.describe_topic(TOPIC).await?;
-            let metadata_leader = admin.describe_cluster().await?.metadata_leader;
+            let metadata_leader = admin.tools().describe_cluster().await?.leader();
             let metadata_leader = metadata_leader.context("no metadata leader")?;
             let fits = |broker: u32| match fault {
                 Fault::KillMetadataLeader => broker == metadata_leader,

@@ -9,11 +9,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use futures::StreamExt as _;
-use tidelog_client::admin::ConfigChange;
 use tidelog_client::{Admin, Client, NewQueue, NewTopic};
 use tidelog_tests::cluster::Cluster;
 use tidelog_tests::wait;
-use tidelog_toolkit::admin::{AdminExt as _, queue_setting};
+use tidelog_toolkit::admin::{AdminExt as _, queue_setting, topic_settings};
 use tokio::time::sleep;
 
 use crate::process;
@@ -78,8 +77,8 @@ impl Step {
                 admin.create_queue(NewQueue::new(name, [name])).await?;
             }
             Self::AlterTopic => {
-                let change = ConfigChange::default().set("retention.ms", "86400000");
-                admin.alter_topic_configs(name, change).await?;
+                let change = topic_settings([("retention.ms", "86400000")]);
+                admin.tools().alter_topic_configs(name, change).await?;
             }
             Self::AlterQueue => {
                 let change = queue_setting("share.delivery.count.limit", "7");

@@ -9,6 +9,7 @@ use anyhow::{Context, Result};
 use tidelog_client::{Admin, Client, NewTopic};
 use tidelog_tests::cluster::{Cluster, READY};
 use tidelog_tests::scenario::in_sync;
+use tidelog_toolkit::admin::AdminExt as _;
 
 use crate::throughput::bench;
 
@@ -137,12 +138,12 @@ impl Observer {
     }
 
     async fn poll(&mut self) -> Result<()> {
-        let cluster = self.admin.describe_cluster().await?;
+        let cluster = self.admin.tools().describe_cluster().await?;
         let since = std::mem::replace(&mut self.polled, Instant::now()).elapsed();
         if cluster.under_replicated + cluster.offline > 0 {
             self.counts.shrunk += since;
         }
-        if let Some(leader) = cluster.metadata_leader {
+        if let Some(leader) = cluster.leader() {
             let former = self.metadata_leader.replace(leader);
             self.counts.metadata_leader_changes += u32::from(former.is_some_and(|former| former != leader));
         }

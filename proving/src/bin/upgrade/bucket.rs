@@ -5,7 +5,6 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use tidelog_client::admin::ConfigChange;
 use tidelog_tests::bucket::{Garage, Store};
 use tidelog_tests::cluster::{Broker, Cluster};
 use tidelog_tests::program::stderr;
@@ -13,6 +12,7 @@ use tidelog_tests::scenario::Run;
 use tidelog_tests::steps::backup::{self, start_recovered};
 use tidelog_tests::steps::bucket::{EVICTING, wait_evicted, wait_point};
 use tidelog_tests::{python, replicas, wait};
+use tidelog_toolkit::admin::{AdminExt as _, topic_settings};
 
 use crate::{BROKERS, TIMEOUT, require_empty_queue};
 
@@ -89,10 +89,12 @@ impl Bucket {
 
 /// Makes the brokers evict the load early, and waits until each partition has begun to.
 pub(crate) async fn evict_load(run: &Run) -> Result<()> {
-    let change = EVICTING
-        .into_iter()
-        .fold(ConfigChange::default(), |all, (name, value)| all.set(name, value));
-    run.client.admin().alter_topic_configs(Run::TOPIC, change).await?;
+    let change = topic_settings(EVICTING);
+    run.client
+        .admin()
+        .tools()
+        .alter_topic_configs(Run::TOPIC, change)
+        .await?;
     wait::until("the first evictions", TIMEOUT, async || {
         let (topic, tiers) = run.client.admin().describe_topic_with_tiers(Run::TOPIC).await?;
         let evicting = tiers.values().filter(|one| one.local_start > 0);

@@ -145,10 +145,16 @@ async fn upgrade(old: Option<&Path>, seconds: u64, bucket: Option<&Bucket>) -> R
     println!("all are upgraded again");
     replace_all(&mut run, new).await?;
 
-    let level = run.client.admin().update_features().await?;
+    let level = run.client.admin().tools().update_features().await?;
     println!("the cluster is at feature level {level}; the old program is tried once more");
     let address = run.cluster.broker(1).client_address();
-    let newest = run.client.admin().describe_broker(&address).await?.feature_level;
+    let newest = run
+        .client
+        .admin()
+        .tools()
+        .describe_broker(&address)
+        .await?
+        .feature_level;
     ensure!(level == newest, "the brokers support feature level {newest}");
     // This waits until every broker has applied the new level.
     run.client
@@ -220,7 +226,14 @@ async fn replace_all(run: &mut Run, program: Option<&Path>) -> Result<()> {
 
 /// Returns the cluster's feature level. Programs of the first level report 0.
 async fn current_level(run: &Run) -> Result<u32> {
-    Ok(run.client.admin().describe_cluster().await?.feature_level.max(1))
+    Ok(run
+        .client
+        .admin()
+        .tools()
+        .describe_cluster()
+        .await?
+        .feature_level
+        .max(1))
 }
 
 /// Commits a record and rejects it. Returns its offset once it is a dead letter.

@@ -8,12 +8,14 @@ use parking_lot::Mutex;
 use tidelog_amqp::method::Consume;
 use tidelog_amqp::{Content, Method, Properties, Value};
 use tidelog_client::Client;
-use tidelog_client::admin::{Argument, Policy};
+use tidelog_client::admin::Argument;
+use tidelog_client::admin::v1::Policy;
 use tidelog_tests::amqp::client::AmqpClient;
 use tidelog_tests::amqp::methods::{
     Flag, ack, bind, declare, declare_with, exchange, exchange_with, prefetch, table, text,
 };
 use tidelog_tests::retry::{TIMEOUT, insist};
+use tidelog_toolkit::admin::{ExchangesExt as _, new_policy};
 use tokio::time::{Instant, sleep};
 
 use super::{Load, PACE, tolerate};
@@ -69,7 +71,7 @@ fn policy((key, limit): (&str, i64)) -> Policy {
         (key, Argument::Integer(limit)),
     ];
     let definition = definition.map(|(key, value)| (key.to_owned(), value));
-    Policy::new(QUEUE, format!("^{QUEUE}$"), definition.into())
+    new_policy(QUEUE, format!("^{QUEUE}$"), definition.into())
 }
 
 pub(super) async fn run(load: &Load, operator: &Client) -> Result<RelayCounts> {
@@ -79,8 +81,8 @@ pub(super) async fn run(load: &Load, operator: &Client) -> Result<RelayCounts> {
         while load.stop.run_until_cancelled(sleep(7 * PACE)).await.is_some() {
             // Faults make changes fail, and the next one follows soon.
             let changed = match LIMITS.get(rand::random_range(0..=LIMITS.len())) {
-                Some(limit) => routing.set_policy(&policy(*limit)).await,
-                None => routing.delete_policy(QUEUE, false).await,
+                Some(limit) => routing.tools().set_policy(&policy(*limit)).await,
+                None => routing.tools().delete_policy(QUEUE, false).await,
             };
             changes += usize::from(changed.is_ok());
         }
@@ -97,7 +99,7 @@ pub(super) async fn run(load: &Load, operator: &Client) -> Result<RelayCounts> {
         let (last, deadline) = (policy(LIMITS[0]), Instant::now() + 4 * TIMEOUT);
         loop {
             // A change that seemed to fail may take effect late.
-            insist("setting the last policy", || routing.set_policy(&last)).await?;
+            insist("setting the last policy", || routing.tools().set_policy(&last)).await?;
             let (confirmed, lost) = account.lock().balance();
             if lost.is_empty() {
                 return Ok(RelayCounts {

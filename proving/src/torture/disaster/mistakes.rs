@@ -5,13 +5,12 @@ use anyhow::{Context, Result, ensure};
 use rand::RngExt as _;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
-use tidelog_client::admin::ConfigChange;
 use tidelog_client::{Client, NewTopic};
 use tidelog_tests::retry::{TIMEOUT, insist};
 use tidelog_tests::steps::backup::send;
 use tidelog_tests::steps::bucket::{create_evicting, read_back};
 use tidelog_tests::wait;
-use tidelog_toolkit::admin::AdminExt as _;
+use tidelog_toolkit::admin::{AdminExt as _, topic_settings};
 
 use super::history::now_ms;
 use super::wait_whole_point;
@@ -31,8 +30,13 @@ pub(super) async fn undo(nemesis: &mut Nemesis, client: &Client, random: &mut St
                 let first = client.partitions(topic).await?.remove(0);
                 return client.admin().delete_records([(first, 150)]).await.map(drop);
             }
-            let short = ConfigChange::default().set("retention.ms", "1000");
-            client.admin().alter_topic_configs(topic, short).await.map(drop)
+            let short = topic_settings([("retention.ms", "1000")]);
+            client
+                .admin()
+                .tools()
+                .alter_topic_configs(topic, short)
+                .await
+                .map(drop)
         })
         .await?;
         wait_whole_point(nemesis.cluster(), client).await?;
@@ -70,9 +74,10 @@ async fn lose_segment(nemesis: &mut Nemesis, client: &Client, random: &mut StdRn
     wait_whole_point(nemesis.cluster(), client).await?;
     let cluster = client
         .admin()
+        .tools()
         .describe_cluster()
         .await?
-        .cluster_id
+        .id()
         .context("an id")?;
     let bucket = nemesis.bucket.as_ref().context("a bucket")?;
     let (store, prefix) = (

@@ -19,12 +19,11 @@ use rand::RngExt;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 use tidelog_client::Client;
-use tidelog_client::admin::ConfigChange;
 use tidelog_tests::bucket::StoreFault;
 use tidelog_tests::cluster::Cluster;
 use tidelog_tests::retry::{TIMEOUT, insist};
 use tidelog_tests::wait;
-use tidelog_toolkit::admin::AdminExt as _;
+use tidelog_toolkit::admin::{AdminExt as _, topic_settings};
 
 use self::history::{History, now_ms};
 use super::bucket::INTERVAL;
@@ -127,11 +126,11 @@ pub(super) async fn run(
 /// Stops the retention of delayed messages. It is an hour, so in a long run it would delete records
 /// between the reading of the contents and the loss.
 async fn keep_delayed_messages(client: &Client) -> Result<()> {
-    let (admin, change) = (client.admin(), ConfigChange::default().set("retention.ms", "-1"));
+    let (admin, change) = (client.admin(), topic_settings([("retention.ms", "-1")]));
     for topic in admin.list_topics(false).await?.topics {
         if topic.name.starts_with("__delayed-") {
             insist("stopping retention", || {
-                admin.alter_topic_configs(&topic.name, change.clone())
+                admin.tools().alter_topic_configs(&topic.name, change.clone())
             })
             .await?;
         }
@@ -193,6 +192,7 @@ async fn wait_whole_point(cluster: &Cluster, client: &Client) -> Result<()> {
         for address in cluster.bootstrap() {
             let report = client
                 .admin()
+                .tools()
                 .broker_report(&address)
                 .await?
                 .bucket

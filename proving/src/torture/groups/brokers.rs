@@ -15,6 +15,7 @@ use tidelog_tests::kafka::{self, KafkaClient};
 use tidelog_tests::program::Program;
 use tidelog_tests::retry::{TIMEOUT, insist};
 use tidelog_tests::wait;
+use tidelog_toolkit::admin::AdminExt as _;
 use tokio::time::{sleep, timeout};
 
 use super::sender::id_in;
@@ -104,7 +105,7 @@ impl Brokers {
     async fn wait_serving(&mut self) -> Result<()> {
         self.cluster.wait_ready(TIMEOUT).await?;
         wait::until("all partitions to take records", TIMEOUT, async || {
-            let cluster = self.admin.describe_cluster().await?;
+            let cluster = self.admin.tools().describe_cluster().await?;
             let is_current = cluster.answered_by.as_ref().is_some_and(|broker| !broker.stale);
             let is_whole = cluster.brokers.iter().all(|broker| broker.alive);
             ensure!(

@@ -14,6 +14,7 @@ use tidelog_client::admin::{NewPartitions, PartitionIndex, TopicName};
 use tidelog_history::account::{Account, Place, RecordId};
 use tidelog_tests::retry::{TIMEOUT, insist};
 use tidelog_tests::wait;
+use tidelog_toolkit::admin::AdminExt as _;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
@@ -155,7 +156,10 @@ impl Site {
         self.account.lock().reset(name, to);
         let offsets = [(partition(topic, to)?, to.offset)];
         insist("resetting", || {
-            self.brokers.admin.commit_group_offsets(name, offsets.clone())
+            self.brokers
+                .admin
+                .tools()
+                .commit_group_offsets(name, offsets.clone())
         })
         .await?;
         Ok(())

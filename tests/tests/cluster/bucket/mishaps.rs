@@ -106,7 +106,7 @@ async fn problems_name_only_the_topics_that_the_caller_may_know() -> Result<()> 
     let address = &cluster.bootstrap()[0];
     let watcher = Client::builder([address]).password("watcher", password);
     let problems = async |client: &Client| {
-        let report = client.admin().broker_report(address).await?;
+        let report = client.admin().tools().broker_report(address).await?;
         anyhow::Ok(format!("{:?}", report.bucket.context("no bucket")?.problems))
     };
     wait::until("both topics to be named", TIMEOUT, async || {

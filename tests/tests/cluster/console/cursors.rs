@@ -7,6 +7,7 @@ use tidelog_tests::cluster::api::Api;
 use tidelog_tests::cluster::{Cluster, READY};
 use tidelog_tests::program::Program;
 use tidelog_tests::{secure, wait};
+use tidelog_toolkit::admin::AdminExt as _;
 
 fn publish(api: &Api, topic: &str, partition: u32, value: &str, count: usize) -> Result<()> {
     let line = json!({"partition": partition, "value": value}).to_string();
@@ -124,7 +125,11 @@ async fn gaps_in_what_a_cursor_reads_are_reported() -> Result<()> {
     assert_eq!(*unwritten, json!([{"partition": 0, "start": 100, "end": 500}]));
     let client = Client::builder(cluster.bootstrap()).connect().await?;
     let beyond = [(client.partitions("t").await?.remove(0), 500)];
-    client.admin().commit_group_offsets("moved", beyond).await?;
+    client
+        .admin()
+        .tools()
+        .commit_group_offsets("moved", beyond)
+        .await?;
     api.call("GET", "topics/t/records?group=moved", "")?
         .is_refusal(409, "the partition ends at offset 100")?;
 

@@ -7,6 +7,7 @@ use tidelog_client::{Client, NewTopic, OffsetReset, Record};
 use tidelog_tests::links::start_cluster;
 use tidelog_tests::scenario::in_sync;
 use tidelog_tests::wait;
+use tidelog_toolkit::admin::AdminExt as _;
 use tokio::time::timeout;
 
 use super::{BROKERS, GROUP, TIMEOUT, TOPIC};
@@ -32,7 +33,7 @@ async fn member_leaves_a_coordinator_that_is_cut_off() -> Result<()> {
     let first = timeout(TIMEOUT, member.recv()).await??;
     member.mark(&first);
 
-    let cut_off = client.admin().group_coordinator(GROUP).await?.broker_id;
+    let cut_off = client.admin().tools().group_coordinator(GROUP).await?.broker_id;
     let others = (1..=BROKERS).filter(|id| *id != cut_off);
     links.cut(
         others
@@ -42,7 +43,7 @@ async fn member_leaves_a_coordinator_that_is_cut_off() -> Result<()> {
     let addresses = others.map(|id| cluster.brokers()[id as usize - 1].client_address());
     let observer = Client::builder(addresses).connect().await?;
     wait::until("the next coordinator", TIMEOUT, async || {
-        ensure!(observer.admin().group_coordinator(GROUP).await?.broker_id != cut_off);
+        ensure!(observer.admin().tools().group_coordinator(GROUP).await?.broker_id != cut_off);
         Ok(())
     })
     .await?;

@@ -10,6 +10,7 @@ use tidelog_client::{Client, Consumer, NewTopic, OffsetReset, Record};
 use tidelog_tests::cluster::{Cluster, Layout};
 use tidelog_tests::links::{ClientLinks, Outage, Slowness};
 use tidelog_tests::scenario::in_sync;
+use tidelog_toolkit::admin::AdminExt as _;
 use tokio::time::timeout;
 
 use super::{BROKERS, GROUP, TIMEOUT, TOPIC};
@@ -60,7 +61,7 @@ impl Scene {
     }
 
     async fn signal_coordinator(&mut self, signal: Signal) -> Result<()> {
-        let coordinator = self.client.admin().group_coordinator(GROUP).await?;
+        let coordinator = self.client.admin().tools().group_coordinator(GROUP).await?;
         self.cluster.broker(coordinator.broker_id).signal(signal)
     }
 }
@@ -103,7 +104,7 @@ async fn living_member_keeps_its_place_when_its_coordinator_dies() -> Result<()>
         // The next coordinator removes this member at the moment at which it would remove both.
         drop(scene.standby);
         tidelog_tests::wait::until("the dead member's removal", TIMEOUT, async || {
-            let group = scene.client.admin().describe_group(GROUP).await?;
+            let group = scene.client.admin().tools().describe_group(GROUP).await?;
             ensure!(group.members.len() == 1, "{group:?}");
             Ok(())
         })

@@ -36,7 +36,7 @@ async fn streams_locks_and_counts_survive_each_broker() -> Result<()> {
         cluster.broker(id).start()?;
         cluster.wait_ready(READY).await?;
         wait::until("replicas in sync", TIMEOUT, async || {
-            let described = queue.admin.describe_cluster().await?;
+            let described = queue.admin.tools().describe_cluster().await?;
             ensure!(described.under_replicated == 0, "{described:?}");
             Ok(())
         })

@@ -5,13 +5,13 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use futures::FutureExt;
 use serde_json::json;
-use tidelog_client::admin::{ConfigChange, NewPartitions, v1};
+use tidelog_client::admin::{NewPartitions, v1};
 use tidelog_client::{Client, ErrorCode, NewQueue, Record};
 use tidelog_tests::cluster::Cluster;
 use tidelog_tests::sqs::client::{SqsClient, url};
 use tidelog_tests::steps::queues::{HOUR, Queue, TIMEOUT, connect, run_all};
 use tidelog_tests::{sqs, wait};
-use tidelog_toolkit::admin::{AdminExt as _, queue_setting};
+use tidelog_toolkit::admin::{AdminExt as _, queue_setting, topic_settings};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn queue_follows_its_log_and_its_settings() -> Result<()> {
@@ -56,10 +56,8 @@ async fn deleted_record_frees_its_key(client: &Client, name: &'static str) -> Re
         let partition = client.partitions(name).await?.remove(0);
         queue.admin.delete_records([(partition, 1)]).await?;
     } else {
-        let change = ConfigChange::default()
-            .set("cleanup.policy", "compact")
-            .set("max.compaction.lag.ms", "1000");
-        queue.admin.alter_topic_configs(name, change).await?;
+        let change = topic_settings([("cleanup.policy", "compact"), ("max.compaction.lag.ms", "1000")]);
+        queue.admin.tools().alter_topic_configs(name, change).await?;
     }
     assert_eq!(queue.next(HOUR).await?.record.offset, 1);
     Ok(())

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
+use tidelog_client::admin::v1;
 use tidelog_client::queue::ReceiveOptions;
 use tidelog_client::{Client, ErrorCode, ErrorKind, NewQueue, Record};
 use tidelog_tests::cluster::Cluster;
@@ -83,7 +84,17 @@ async fn peek_and_free(tidelog: &Program, client: &Client) -> Result<()> {
     );
     shows(tidelog, "queue peek jobs", &["c\\u{1b}[2J"])?;
     let after = admin.tools().queue_summary("jobs").await?;
-    assert_eq!((after.counts, after.totals), (before.counts, before.totals));
+    // The queue may have scanned the last message in between.
+    let figures = |it: v1::QueueSummary| {
+        (
+            it.counts,
+            it.totals.map(|totals| v1::QueueTotals {
+                incoming: 0,
+                ..totals
+            }),
+        )
+    };
+    assert_eq!(figures(after), figures(before));
 
     assert_eq!(field(tidelog, "queue free-locks jobs other", "/freed")?, [0]);
     assert_eq!(field(tidelog, "queue free-locks jobs stuck", "/freed")?, [1]);

@@ -13,6 +13,7 @@ use tidelog_tests::cluster::api::Api;
 use tidelog_tests::program::Program;
 use tidelog_tests::steps::schemas::{produce, register, start, words};
 use tidelog_tests::{stored, wait};
+use tidelog_toolkit::admin::AdminExt as _;
 
 const TIMEOUT: Duration = Duration::from_mins(2);
 
@@ -171,7 +172,7 @@ async fn cluster_at_feature_level_3_refuses_schemas_in_words() -> Result<()> {
 
     let admin = Client::builder(cluster.bootstrap()).connect().await?.admin();
     wait::until("a registration", READY, async || {
-        admin.update_features().await?;
+        admin.tools().update_features().await?;
         register(tidelog, "orders-value", "order.avsc")
     })
     .await

@@ -46,13 +46,13 @@ pub(super) async fn work_goes_on(stored: &StoredCluster, client: &Client) -> Res
 /// Checks that the stored member is still in its generation.
 pub(super) async fn classic_member_goes_on(stored: &StoredCluster, client: &Client) -> Result<()> {
     let admin = client.admin();
-    let member = admin.describe_group(CLASSIC_GROUP).await?.members.pop();
+    let member = admin.tools().describe_group(CLASSIC_GROUP).await?.members.pop();
     let heartbeat = HeartbeatRequest::default()
         .with_group_id(GroupId(CLASSIC_GROUP.into()))
         .with_generation_id(1)
         .with_member_id(member.context("a member")?.member_id.into());
     wait::until("an accepted heartbeat", TIMEOUT, async || {
-        let coordinator = admin.group_coordinator(CLASSIC_GROUP).await?.broker_id;
+        let coordinator = admin.tools().group_coordinator(CLASSIC_GROUP).await?.broker_id;
         let address = kafka::address(&stored.cluster.brokers()[coordinator as usize - 1])?;
         let mut connection = KafkaClient::connect(&address).await?;
         connection.log_in(ADMIN, PASSWORD).await?;

@@ -74,7 +74,7 @@ fn current_position(flags: &Flags, owner: DirectoryMeta) -> Result<u64> {
         let survey = Survey::take(&connect.admin().await?, true).await?;
         refuse_stale(survey.newest.answered_by.as_ref())?;
         ensure!(
-            survey.cluster.cluster_id == owner.cluster,
+            survey.cluster.id() == owner.cluster,
             Failure::usage(format!(
                 "{} belongs to another cluster than the one that responds; name its own with --bootstrap",
                 flags.dir.display()

@@ -8,6 +8,7 @@ use clap::Args;
 use serde::Serialize;
 use tidelog_client::Admin;
 use tidelog_toolkit::FindingKind;
+use tidelog_toolkit::admin::AdminExt as _;
 use tidelog_toolkit::units::{duration, rough_duration};
 use tidelog_toolkit::verdict::HealthFinding;
 use tidelog_toolkit::verdict::bucket::{self, BucketSummary};
@@ -66,7 +67,7 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
 
 impl BucketStatus {
     async fn read(admin: &Admin) -> Result<Self> {
-        let cluster = admin.describe_cluster().await?;
+        let cluster = admin.tools().describe_cluster().await?;
         let figures = figures(admin, &cluster).await?;
         ensure!(
             !figures.is_empty(),
@@ -75,11 +76,11 @@ impl BucketStatus {
         let text = "the cluster has no bucket; start its brokers with --bucket \
                     (see docs/operating/tiered-storage.md)";
         Ok(Self {
-            cluster_id: cluster.cluster_id.map(|id| id.to_string()),
+            cluster_id: cluster.id().map(|id| id.to_string()),
             bucket: bucket::summary(&figures).ok_or_else(|| Failure::new(Exit::NotFound, text))?,
             findings: bucket::findings(&figures),
             age_at_leader: cluster
-                .metadata_leader
+                .leader()
                 .and_then(|id| figures.get(&id)?.bucket.as_ref()?.point_age),
         })
     }

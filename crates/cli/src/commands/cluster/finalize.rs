@@ -3,6 +3,7 @@
 use anyhow::Result;
 use clap::Args;
 use tidelog_cluster::FeatureLevel;
+use tidelog_toolkit::admin::AdminExt as _;
 
 use crate::args::ConnectFlags;
 
@@ -15,7 +16,7 @@ pub(crate) struct Flags {
 
 /// Runs the command.
 pub(super) async fn run(flags: &Flags) -> Result<()> {
-    let level = flags.connect.admin().await?.update_features().await?;
+    let level = flags.connect.admin().await?.tools().update_features().await?;
     crate::report!("the cluster is at feature level {level}; brokers of older versions cannot join it");
     // An older broker knows no higher level, and so reports success.
     if level < FeatureLevel::NEWEST.0 {

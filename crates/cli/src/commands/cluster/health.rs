@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::Result;
 use clap::Args;
 use serde::{Deserialize, Serialize};
-use tidelog_client::admin::{ClusterDescription, UnavailablePartition};
+use tidelog_client::admin::v1::{DescribeClusterResponse, UnavailablePartition};
 use tidelog_client::{Admin, ErrorKind};
 use tidelog_toolkit::FindingKind;
 use tidelog_toolkit::admin::AdminExt as _;
@@ -80,13 +80,13 @@ struct Check {
 
 async fn check(flags: &Flags) -> Result<Check> {
     let admin = flags.connect.admin().await?;
-    let cluster = admin.describe_cluster().await?;
+    let cluster = admin.tools().describe_cluster().await?;
     let (figures, strays): (Figures, Figures) = reports_by_address(&admin, &cluster)
         .await?
         .into_iter()
         .partition(|(id, report)| report.figures.broker_id == *id);
-    let partitions = unavailable::list(&admin, &cluster).await;
-    let (mut troubles, mut warnings) = (troubles(&cluster, &figures, &partitions), Vec::new());
+
+    let (mut troubles, mut warnings) = (troubles(&cluster, &figures, &cluster.unavailable), Vec::new());
     troubles.extend(strays.iter().map(|(id, other)| {
         let other = other.figures.broker_id;
         format!("the address that broker {id} advertises leads to broker {other} (correct it, and restart broker {id})")
@@ -246,7 +246,7 @@ pub(super) fn local(flags: &Flags) -> Result<()> {
 
 /// Returns the reasons why the cluster is unhealthy.
 fn troubles(
-    cluster: &ClusterDescription,
+    cluster: &DescribeClusterResponse,
     figures: &Figures,
     partitions: &[UnavailablePartition],
 ) -> Vec<String> {
@@ -270,7 +270,7 @@ mod tests {
     fn every_trouble_is_named() {
         assert!(troubles(&cluster(), &figures(), &[]).is_empty());
         let mut sick = cluster();
-        sick.metadata_leader = None;
+        sick.metadata_leader = 0;
         sick.brokers[1].alive = false;
         sick.under_replicated = 3;
         sick.missing_voters = vec![3];

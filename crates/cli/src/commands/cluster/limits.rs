@@ -4,6 +4,7 @@ use anyhow::{Result, ensure};
 use clap::Args;
 use indicatif::BinaryBytes;
 use serde::Serialize;
+use tidelog_toolkit::admin::AdminExt as _;
 use tidelog_types::LimitUse;
 
 use super::status;
@@ -31,7 +32,7 @@ struct ShownLimit {
 /// Runs the command.
 pub(super) async fn run(flags: &Flags) -> Result<()> {
     let admin = flags.connect.admin().await?;
-    let cluster = admin.describe_cluster().await?;
+    let cluster = admin.tools().describe_cluster().await?;
     let mut figures = status::figures(&admin, &cluster).await?;
     let mut shown = Vec::new();
     for broker in cluster.brokers.iter().map(|broker| broker.broker_id) {

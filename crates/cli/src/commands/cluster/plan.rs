@@ -49,7 +49,7 @@ struct Route {
 
 /// Asks the brokers where all partitions are. Fails if the cluster cannot move any.
 pub(crate) async fn survey(admin: &Admin) -> Result<Survey> {
-    let cluster = admin.describe_cluster().await?;
+    let cluster = admin.tools().describe_cluster().await?;
     // A broker that has not joined knows no level.
     refuse_stale(cluster.answered_by.as_ref())?;
     let level = cluster.feature_level;

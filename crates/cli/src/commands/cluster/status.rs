@@ -9,10 +9,10 @@ use futures::StreamExt;
 use indicatif::{BinaryBytes, HumanDuration};
 use serde::Serialize;
 use tidelog_client::Admin;
-use tidelog_client::admin::v1::BrokerRole;
-use tidelog_client::admin::{BrokerDescription, BrokerReport, ClusterDescription};
-use tidelog_toolkit::admin::AdminExt as _;
-use tidelog_toolkit::verdict::{sick, unavailable};
+
+use tidelog_client::admin::v1::{BrokerDescription, BrokerRole, DescribeClusterResponse};
+use tidelog_toolkit::admin::{AdminExt as _, BrokerReport};
+use tidelog_toolkit::verdict::sick;
 use tidelog_types::TroubleKind;
 use tidelog_types::sickness::Sickness;
 
@@ -111,14 +111,14 @@ pub(super) type Figures = BTreeMap<u32, BrokerReport>;
 /// Runs the command.
 pub(super) async fn run(flags: &Flags) -> Result<()> {
     let admin = flags.connect.admin().await?;
-    let cluster = admin.describe_cluster().await?;
+    let cluster = admin.tools().describe_cluster().await?;
     let figures = figures(&admin, &cluster).await.unwrap_or_else(|denied| {
         report!("tidelog: broker statistics are omitted: {}", denied.message());
         Figures::default()
     });
     let answered_by = cluster.answered_by.clone();
     let roles = roles(&admin, &cluster, &figures).await;
-    let partitions = unavailable::list(&admin, &cluster).await;
+    let partitions = cluster.unavailable.clone();
     let mut shown = ShownCluster::new(cluster, &figures);
     shown
         .unavailable
@@ -164,7 +164,7 @@ fn report_partitions(unavailable: &[ShownPartition]) {
 }
 
 /// Asks one broker that has responded for the brokers' roles. An older version has none.
-async fn roles(admin: &Admin, cluster: &ClusterDescription, figures: &Figures) -> Vec<BrokerRole> {
+async fn roles(admin: &Admin, cluster: &DescribeClusterResponse, figures: &Figures) -> Vec<BrokerRole> {
     let Some(broker) = cluster
         .brokers
         .iter()
@@ -195,7 +195,10 @@ pub(super) fn troubles(figures: &Figures) -> Vec<String> {
 
 /// Requests each broker's description of itself. Brokers that do not respond are omitted. Fails
 /// only if the caller lacks the right.
-pub(crate) async fn figures(admin: &Admin, cluster: &ClusterDescription) -> tidelog_client::Result<Figures> {
+pub(crate) async fn figures(
+    admin: &Admin,
+    cluster: &DescribeClusterResponse,
+) -> tidelog_client::Result<Figures> {
     let mut all = reports_by_address(admin, cluster).await?;
     all.retain(|id, report| report.figures.broker_id == *id);
     Ok(all)
@@ -204,7 +207,7 @@ pub(crate) async fn figures(admin: &Admin, cluster: &ClusterDescription) -> tide
 /// Like [`figures`], but has the response of whichever broker a broker's address leads to.
 pub(super) async fn reports_by_address(
     admin: &Admin,
-    cluster: &ClusterDescription,
+    cluster: &DescribeClusterResponse,
 ) -> tidelog_client::Result<Figures> {
     let admin = admin.clone().timeout(FIGURES_TIMEOUT);
     let there = cluster
@@ -214,7 +217,7 @@ pub(super) async fn reports_by_address(
     let request = there.map(|broker| {
         let (admin, broker) = (admin.clone(), broker.clone());
         async move {
-            let request = admin.broker_report(&broker.address);
+            let request = admin.tools().broker_report(&broker.address);
             let reported = tokio::time::timeout(FIGURES_TIMEOUT, request).await.ok()?;
             match reported {
                 Ok(reported) => Some(Ok((broker.broker_id, reported))),
@@ -232,13 +235,13 @@ pub(super) async fn reports_by_address(
 }
 
 impl ShownCluster {
-    fn new(cluster: ClusterDescription, figures: &Figures) -> Self {
+    fn new(cluster: DescribeClusterResponse, figures: &Figures) -> Self {
         let standing = cluster.answered_by.clone();
         let stale = standing.as_ref().is_some_and(|standing| standing.stale);
         let brokers = cluster.brokers.iter().cloned();
         Self {
-            cluster_id: cluster.cluster_id.map(|id| id.to_string()),
-            metadata_leader: cluster.metadata_leader.filter(|_| !stale),
+            cluster_id: cluster.id().map(|id| id.to_string()),
+            metadata_leader: cluster.leader().filter(|_| !stale),
             metadata_term: cluster.metadata_term,
             metadata_index: cluster.metadata_index,
             brokers: brokers
@@ -321,11 +324,12 @@ impl ShownBroker {
         let troubles = own.into_iter().flat_map(|own| &own.troubles);
         Self {
             id: broker.broker_id,
+            directory_id: broker.directory().map(|id| id.to_string()),
             alive: broker.alive && (!stale || figures.is_some()),
             address: broker.address,
             voter: broker.voter,
             epoch: broker.broker_epoch,
-            directory_id: broker.directory_id.map(|id| id.to_string()),
+
             leaders: broker.leaders,
             replicas: broker.replicas,
             slow_disk: broker.slow_disk,
@@ -334,7 +338,7 @@ impl ShownBroker {
             retiring: None,
             version: figures.map(|figures| figures.version.clone()),
             feature_level: figures.map(|figures| figures.feature_level),
-            uptime_ms: figures.map(|figures| figures.uptime.as_millis() as u64),
+            uptime_ms: figures.map(|figures| figures.uptime_ms),
             disk_used_bytes: figures.map(|figures| figures.disk_used_bytes),
             disk_free_bytes: figures.map(|figures| figures.disk_free_bytes),
             troubles: figures.map_or_else(Vec::new, |figures| figures.troubles.clone()),
@@ -394,21 +398,21 @@ pub(super) mod tests {
     use super::*;
     use crate::staleness::tests::standing;
 
-    pub(in super::super) fn cluster() -> ClusterDescription {
+    pub(in super::super) fn cluster() -> DescribeClusterResponse {
         let broker = |id| BrokerDescription {
             broker_id: id,
             alive: true,
             address: format!("127.0.0.1:7{id}71"),
-            directory_id: None,
+
             broker_epoch: 4,
             voter: true,
             leaders: 2,
             replicas: 6,
             slow_disk: id == 3,
+            ..Default::default()
         };
-        ClusterDescription {
-            cluster_id: None,
-            metadata_leader: Some(2),
+        DescribeClusterResponse {
+            metadata_leader: 2,
             metadata_term: 1,
             metadata_index: 9,
             brokers: vec![broker(1), broker(2), broker(3)],
@@ -418,29 +422,24 @@ pub(super) mod tests {
             answered_by: Some(standing(false, Some(Duration::ZERO))),
             missing_voters: Vec::new(),
             feature_level: 2,
+            ..Default::default()
         }
     }
 
     pub(in super::super) fn figures() -> Figures {
-        let figures = tidelog_client::admin::BrokerFigures {
+        let figures = tidelog_client::admin::v1::DescribeBrokerResponse {
             broker_id: 1,
             version: "0.1.0 (1a2b3c4d5e6f)".to_owned(),
-            uptime: Duration::from_hours(3),
+            uptime_ms: 3 * 3_600_000,
             disk_total_bytes: 3 << 30,
             disk_free_bytes: 1 << 30,
             disk_used_bytes: 2 << 30,
-            troubles: Vec::new(),
-            standing: None,
             feature_level: 2,
+            ..Default::default()
         };
         let report = BrokerReport {
             figures,
-            troubles: Vec::new(),
-            warnings: Vec::new(),
-            replacements: BTreeMap::new(),
-            sick_broker: None,
-            bucket: None,
-            shared_limits: Vec::new(),
+            ..Default::default()
         };
         BTreeMap::from([(1, report)])
     }

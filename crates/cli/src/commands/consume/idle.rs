@@ -2,8 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use tidelog_client::admin::GroupDescription;
+use tidelog_client::admin::v1::DescribeGroupResponse;
 use tidelog_client::{Client, Consumer};
+use tidelog_toolkit::admin::{AdminExt as _, each_partition};
 use tidelog_types::plural;
 
 use crate::report;
@@ -53,7 +54,7 @@ impl Idle {
             return;
         }
         let admin = self.client.admin().timeout(DESCRIBE_TIMEOUT);
-        if let Ok(group) = admin.describe_group(group).await
+        if let Ok(group) = admin.tools().describe_group(group).await
             && consumer.assignment().is_empty()
         {
             report!("tidelog: {}", explain(&group));
@@ -61,13 +62,13 @@ impl Idle {
     }
 }
 
-fn explain(group: &GroupDescription) -> String {
+fn explain(group: &DescribeGroupResponse) -> String {
     let name = &group.group_id;
     let owners = group.members.iter().filter(|member| !member.assigned.is_empty());
     let owners: Vec<String> = owners
         .map(|member| {
             let id = member.instance_id.as_ref().unwrap_or(&member.member_id);
-            let count = member.assigned.len();
+            let count = each_partition(&member.assigned).count();
             format!("{} {id} at {} ({count})", member.client_id, member.client_host)
         })
         .collect();
@@ -88,16 +89,15 @@ fn explain(group: &GroupDescription) -> String {
 
 #[cfg(test)]
 mod tests {
-    use tidelog_client::TopicPartition;
-    use tidelog_client::admin::GroupMember;
-    use tidelog_types::PartitionIndex;
+    use tidelog_client::admin::v1::{GroupMember, TopicPartitions};
 
     use super::*;
 
-    fn group(owned: &[usize]) -> GroupDescription {
-        let partition = |index| TopicPartition {
-            topic: "t".parse().unwrap(),
-            partition: PartitionIndex(index),
+    fn group(owned: &[usize]) -> DescribeGroupResponse {
+        let partition = |index| TopicPartitions {
+            topic: "t".to_owned(),
+            partitions: vec![index],
+            ..Default::default()
         };
         let member = |(id, count): (usize, &usize)| GroupMember {
             member_id: format!("m{id}"),
@@ -110,13 +110,13 @@ mod tests {
             topics: Vec::new(),
             topic_regex: None,
         };
-        GroupDescription {
+        DescribeGroupResponse {
             group_id: "g".to_owned(),
             state: "Stable".to_owned(),
             assignor: "uniform".to_owned(),
             group_epoch: 1,
             members: owned.iter().enumerate().map(member).collect(),
-            offsets: Vec::new(),
+            ..Default::default()
         }
     }
 

@@ -2,9 +2,11 @@
 
 use anyhow::Result;
 use clap::Args;
-use tidelog_client::admin::{Argument, BindingEnd};
+use tidelog_client::admin::Argument;
+use tidelog_client::admin::v1::list_bindings_request::End;
 use tidelog_client::{Destination, ExchangeBinding};
 use tidelog_cluster::routing::Vhost;
+use tidelog_toolkit::admin::ExchangesExt as _;
 use tidelog_toolkit::exchanges::{binding_json, parse_argument};
 
 use super::{CommonFlags, tables};
@@ -78,11 +80,13 @@ pub(super) async fn unbind(flags: &Flags) -> Result<()> {
     let (admin, scope) = (flags.common.connect.admin().await?, &flags.common.scope);
     let (routing, name, wanted) = (scope.routing(&admin), flags.exchange.as_str(), flags.listed());
     // Removing a missing binding succeeds at the brokers, which would hide a misspelt key.
-    let source = scope.found(&admin, name, routing.describe(name).await).await?;
-    let visible = routing.bindings(BindingEnd::Exchange(name)).await?;
+    let source = scope
+        .found(&admin, name, routing.tools().describe_exchange(name).await)
+        .await?;
+    let visible = routing.tools().bindings(End::Exchange(name.to_owned())).await?;
     let is_wanted = |one: &ExchangeBinding| {
         let is_alike =
-            source.exchange.kind == "sns" || (one.key == wanted.key && one.arguments == wanted.arguments);
+            source.exchange().kind == "sns" || (one.key == wanted.key && one.arguments == wanted.arguments);
         one.destination == wanted.destination && is_alike
     };
     if source.binding_count == visible.len() as u64 && !visible.iter().any(is_wanted) {
@@ -92,6 +96,6 @@ pub(super) async fn unbind(flags: &Flags) -> Result<()> {
         );
         return Err(Failure::new(Exit::NotFound, text).into());
     }
-    routing.unbind(&flags.binding()).await?;
+    routing.tools().unbind(&flags.binding()).await?;
     flags.done("unbound from")
 }

@@ -5,6 +5,7 @@ use clap::Args;
 use serde_json::json;
 use tidelog_client::{Admin, Error, Exchange};
 use tidelog_cluster::routing::Vhost;
+use tidelog_toolkit::admin::ExchangesExt as _;
 
 use super::{CommonFlags, VhostFlag};
 use crate::commands::delete::DeleteFlags;
@@ -104,10 +105,10 @@ pub(super) fn delete(flags: &DeleteExchangeFlags) -> Result<()> {
 async fn delete_one(flags: &DeleteExchangeFlags, admin: &Admin, name: &str) -> Result<Option<Undo>> {
     let routing = flags.scope.routing(admin);
     // Deleting a missing exchange succeeds at the brokers, which would hide a misspelt name.
-    let described = routing.describe(name).await;
+    let described = routing.tools().describe_exchange(name).await;
     if !described.as_ref().is_err_and(Error::is_denied) {
         flags.scope.found(admin, name, described).await?;
     }
-    routing.delete(name, flags.if_unused).await?;
+    routing.tools().delete_exchange(name, flags.if_unused).await?;
     Ok(None)
 }

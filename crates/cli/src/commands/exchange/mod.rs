@@ -13,6 +13,7 @@ use clap::{Args, Subcommand};
 use tidelog_client::admin::Exchanges;
 use tidelog_client::{Admin, ErrorCode};
 use tidelog_cluster::routing::Vhost;
+use tidelog_toolkit::admin::ExchangesExt as _;
 
 use super::{Effect, run_interruptible};
 use crate::args::ConnectFlags;
@@ -91,8 +92,11 @@ impl VhostFlag {
         match result {
             Err(error) if error.code() == Some(ErrorCode::ResourceNotFound) => {
                 let routing = self.routing(&admin.clone().timeout(LOOKUP_TIMEOUT));
-                let (all, vhost) = (routing.list().await.unwrap_or_default(), Vhost::new(&self.vhost));
-                let names = all.iter().map(|one| vhost.local(&one.exchange.name));
+                let (all, vhost) = (
+                    routing.tools().list_exchanges().await.unwrap_or_default(),
+                    Vhost::new(&self.vhost),
+                );
+                let names = all.iter().map(|one| vhost.local(&one.exchange().name));
                 let advice = hint(name, names, "tidelog exchange list");
                 Err(Failure::new(Exit::NotFound, format!("{}; {advice}", error.message())).into())
             }

@@ -5,8 +5,9 @@ use std::io::{self, Read as _};
 use anyhow::{Context as _, Result};
 use clap::Args;
 use serde_json::json;
-use tidelog_client::admin::{Argument, ExchangeMessage};
+use tidelog_client::admin::{Argument, v1};
 use tidelog_cluster::routing::Vhost;
+use tidelog_toolkit::admin::{ExchangesExt as _, MAX_BODY_BYTES, encoded};
 use tidelog_toolkit::exchanges::parse_argument;
 
 use super::CommonFlags;
@@ -39,21 +40,25 @@ pub(super) fn run(flags: &Flags) -> Result<()> {
     let mut body = flags.body.clone().unwrap_or_default().into_bytes();
     if flags.body.is_none() {
         // One more byte is enough for the client to refuse the message.
-        let mut input = io::stdin().take(ExchangeMessage::MAX_BODY_BYTES as u64 + 1);
+        let mut input = io::stdin().take(MAX_BODY_BYTES as u64 + 1);
         input
             .read_to_end(&mut body)
             .context("cannot read standard input")?;
     }
-    let mut message = ExchangeMessage::new(flags.key.clone().unwrap_or_default(), body);
-    message.headers = flags.header.iter().cloned().collect();
-    message.properties = flags.property.iter().cloned().collect();
+    let message = v1::PublishRequest {
+        key: flags.key.clone().unwrap_or_default(),
+        body: body.into(),
+        headers: encoded(flags.header.iter().cloned().collect()),
+        properties: encoded(flags.property.iter().cloned().collect()),
+        ..Default::default()
+    };
     run_interruptible(Effect::Changes, publish(flags, &message))
 }
 
-async fn publish(flags: &Flags, message: &ExchangeMessage) -> Result<()> {
+async fn publish(flags: &Flags, message: &v1::PublishRequest) -> Result<()> {
     let (common, name) = (&flags.common, flags.exchange.as_str());
     let admin = common.connect.admin().await?;
-    let result = common.scope.routing(&admin).publish(name, message).await;
+    let result = common.scope.routing(&admin).tools().publish(name, message).await;
     if result.as_ref().is_err_and(tidelog_client::Error::maybe_written) {
         report!("tidelog: warning: some queues may have the message anyway");
     }

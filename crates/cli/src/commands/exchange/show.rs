@@ -3,7 +3,9 @@
 use anyhow::Result;
 use clap::Args;
 use tidelog_client::Arguments;
-use tidelog_client::admin::{Argument, BindingEnd};
+use tidelog_client::admin::Argument;
+use tidelog_client::admin::v1::list_bindings_request::End;
+use tidelog_toolkit::admin::ExchangesExt as _;
 use tidelog_toolkit::exchanges::{binding_json, exchange_json, parse_argument, route_json};
 use tidelog_types::plural;
 
@@ -36,7 +38,7 @@ pub(crate) struct RouteFlags {
 
 pub(super) async fn list(flags: &CommonFlags) -> Result<()> {
     let admin = flags.connect.admin().await?;
-    let all = flags.scope.routing(&admin).list().await?;
+    let all = flags.scope.routing(&admin).tools().list_exchanges().await?;
     let shown: Vec<_> = all.iter().map(exchange_json).collect();
     output::show(flags.output.output, &shown, |wide| tables::exchanges(&all, wide))
 }
@@ -47,9 +49,9 @@ pub(super) async fn describe(flags: &DescribeFlags) -> Result<()> {
     let routing = common.scope.routing(&admin);
     let exchange = common
         .scope
-        .found(&admin, name, routing.describe(name).await)
+        .found(&admin, name, routing.tools().describe_exchange(name).await)
         .await?;
-    let bindings = routing.bindings(BindingEnd::Exchange(name)).await?;
+    let bindings = routing.tools().bindings(End::Exchange(name.to_owned())).await?;
     let mut shown = exchange_json(&exchange);
     shown["bindings"] = bindings.iter().map(binding_json).collect();
     output::show_all(common.output.output, &shown, |wide| {
@@ -57,7 +59,7 @@ pub(super) async fn describe(flags: &DescribeFlags) -> Result<()> {
         all.extend((!bindings.is_empty()).then(|| tables::bindings(&bindings, wide)));
         all
     })?;
-    if exchange.exchange.arguments.contains_key("Policy") {
+    if exchange.exchange().texts().contains_key("Policy") {
         tables::report_access_policy("topic");
     }
     let hidden = exchange.binding_count.saturating_sub(bindings.len() as u64);

@@ -1,7 +1,8 @@
 //! Tables of exchanges, bindings, declarations and consumers.
 
-use tidelog_client::admin::{ExchangeDescription, QueueUse};
+use tidelog_client::admin::v1::{DescribeDeclaredQueueResponse, ExchangeDescription};
 use tidelog_client::{Destination, ExchangeBinding};
+use tidelog_toolkit::admin::arguments_of;
 use tidelog_toolkit::exchanges::arguments_text;
 
 use crate::output::{Columns, or_dash, unless_empty};
@@ -9,14 +10,14 @@ use crate::report;
 
 pub(super) fn exchanges(all: &[ExchangeDescription], wide: bool) -> Columns {
     let mut names = vec!["EXCHANGE", "TYPE", "BINDINGS", "FLAGS", "ALTERNATE"];
-    let has_arguments = all.iter().any(|one| !one.exchange.arguments.is_empty());
+    let has_arguments = all.iter().any(|one| !one.exchange().texts().is_empty());
     let has_policy = all.iter().any(|one| one.policy.is_some());
     names.extend(has_arguments.then_some("ARGUMENTS"));
     names.extend(has_policy.then_some("POLICY"));
     names.extend(wide.then_some("CREATOR"));
     let mut columns = Columns::new(&names);
     for one in all {
-        let exchange = &one.exchange;
+        let exchange = one.exchange();
         let mut row = vec![
             exchange.name.clone(),
             exchange.kind.clone(),
@@ -29,7 +30,7 @@ pub(super) fn exchanges(all: &[ExchangeDescription], wide: bool) -> Columns {
             or_dash(exchange.alternate.as_ref()),
         ];
         let arguments: Vec<_> = exchange
-            .arguments
+            .texts()
             .iter()
             .map(|(name, text)| format!("{name}={text}"))
             .collect();
@@ -75,7 +76,7 @@ pub(super) fn destination(destination: &Destination) -> [String; 2] {
 }
 
 /// Returns the tables of a queue's declaration and consumers, as far as it has any.
-pub(crate) fn queue_use(queue: &QueueUse) -> Vec<Columns> {
+pub(crate) fn queue_use(queue: &DescribeDeclaredQueueResponse) -> Vec<Columns> {
     let mut tables = Vec::new();
     if let Some(declared) = &queue.declaration {
         let mut columns = Columns::new(&["DECLARED-AS", "VHOST", "FLAGS", "ARGUMENTS"]);
@@ -86,7 +87,7 @@ pub(crate) fn queue_use(queue: &QueueUse) -> Vec<Columns> {
                 ("durable", declared.durable),
                 ("auto-delete", declared.auto_delete),
             ]),
-            unless_empty(&arguments_text(&declared.arguments)),
+            unless_empty(&arguments_text(&arguments_of(&declared.arguments))),
         ]);
         tables.push(columns);
     }

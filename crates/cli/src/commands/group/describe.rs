@@ -7,8 +7,8 @@ use anyhow::Result;
 use clap::Args;
 use serde::Serialize;
 use tidelog_client::TopicPartition;
-use tidelog_client::admin::{GroupCoordinator, WholeGroup};
-use tidelog_toolkit::admin::AdminExt as _;
+use tidelog_client::admin::v1::{self, DescribeGroupResponse};
+use tidelog_toolkit::admin::{AdminExt as _, each_partition};
 use tidelog_toolkit::lag::{self, TopicFigures, partitions_of, readable, skips_text};
 use tidelog_toolkit::units::rough_duration;
 use tidelog_types::plural;
@@ -83,13 +83,13 @@ pub(super) struct ShownOffset {
 /// Runs the command.
 pub(super) async fn run(flags: &Flags) -> Result<()> {
     let admin = flags.connect.admin().await?;
-    let group = match admin.describe_whole_group(&flags.group).await {
+    let group = match admin.tools().describe_group(&flags.group).await {
         Ok(group) => group,
         Err(error) => return Err(suggest::group_error(&admin, &flags.group, error).await),
     };
     let (readable, coordinator) = tokio::join!(
         readable(&admin, partitions_of(&group)),
-        admin.group_coordinator(&flags.group)
+        admin.tools().group_coordinator(&flags.group)
     );
     // The coordinator lookup fails if the coordinator has just moved. The group is then shown
     // without one.
@@ -119,15 +119,15 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
 
 impl ShownGroup {
     fn new(
-        group: WholeGroup,
-        coordinator: Option<GroupCoordinator>,
+        group: DescribeGroupResponse,
+        coordinator: Option<v1::Leader>,
         readable: &BTreeMap<TopicPartition, Range<u64>>,
     ) -> Self {
         let offsets = progress(&group, readable);
-        let group = group.description;
-        let partition = |partition: TopicPartition| ShownPartition {
-            topic: partition.topic.to_string(),
-            partition: partition.partition.0,
+
+        let partition = |(topic, partition): (&str, u32)| ShownPartition {
+            topic: topic.to_owned(),
+            partition,
         };
         let members = group.members.into_iter().map(|member| ShownMember {
             member_id: member.member_id,
@@ -137,7 +137,7 @@ impl ShownGroup {
             epoch: member.member_epoch,
             topics: member.topics,
             topic_regex: member.topic_regex,
-            partitions: member.assigned.into_iter().map(partition).collect(),
+            partitions: each_partition(&member.assigned).map(partition).collect(),
         });
         Self {
             members: members.collect(),
@@ -165,7 +165,7 @@ impl ShownGroup {
 
 /// Returns the committed offset and the lag of every partition that the group reads.
 pub(super) fn progress(
-    group: &WholeGroup,
+    group: &DescribeGroupResponse,
     readable: &BTreeMap<TopicPartition, Range<u64>>,
 ) -> Vec<ShownOffset> {
     let offset = |progress: lag::Progress| ShownOffset {
@@ -300,7 +300,7 @@ fn offsets(group: &ShownGroup) -> Columns {
 
 #[cfg(test)]
 mod tests {
-    use tidelog_client::admin::{CommittedOffset, GroupDescription, GroupMember};
+    use tidelog_client::admin::v1::{CommittedOffset, GroupMember};
 
     use super::*;
 
@@ -311,8 +311,8 @@ mod tests {
         }
     }
 
-    fn group() -> WholeGroup {
-        WholeGroup::from(GroupDescription {
+    fn group() -> DescribeGroupResponse {
+        DescribeGroupResponse {
             group_id: "g".to_owned(),
             state: "Stable".to_owned(),
             assignor: "uniform".to_owned(),
@@ -323,20 +323,23 @@ mod tests {
                 client_id: "c".to_owned(),
                 client_host: "127.0.0.1".to_owned(),
                 member_epoch: 2,
-                assigned: vec![partition(0), partition(1)],
+                assigned: vec![v1::TopicPartitions {
+                    topic: "flights".to_owned(),
+                    partitions: vec![0, 1],
+                    ..Default::default()
+                }],
                 target: vec![],
                 topics: vec!["flights".to_owned()],
                 topic_regex: None,
             }],
             offsets: vec![CommittedOffset {
-                topic_id: None,
-                partition: partition(0),
+                topic: "flights".to_owned(),
+                partition: 0,
                 offset: 5,
-                leader_epoch: None,
-                metadata: String::new(),
-                committed_ms: 0,
+                ..Default::default()
             }],
-        })
+            ..Default::default()
+        }
     }
 
     #[test]
@@ -373,11 +376,12 @@ mod tests {
     #[test]
     fn member_without_partitions_is_shown() {
         let mut idle = group();
-        idle.description.members[0].assigned.clear();
-        idle.description.members[0].topic_regex = Some("fl.*".to_owned());
-        idle.description.offsets.clear();
-        let coordinator = GroupCoordinator {
+        idle.members[0].assigned.clear();
+        idle.members[0].topic_regex = Some("fl.*".to_owned());
+        idle.offsets.clear();
+        let coordinator = v1::Leader {
             broker_id: 2,
+            leader_epoch: 0,
             address: "127.0.0.1:7271".to_owned(),
         };
         let shown = ShownGroup::new(idle, Some(coordinator), &BTreeMap::new());

@@ -6,8 +6,9 @@ use std::ops::Range;
 use anyhow::Result;
 use clap::Args;
 use serde::Serialize;
-use tidelog_client::admin::WholeGroup;
+use tidelog_client::admin::v1::DescribeGroupResponse;
 use tidelog_client::{Admin, ErrorCode, TopicPartition};
+use tidelog_toolkit::admin::AdminExt as _;
 use tidelog_toolkit::lag::{partitions_of, readable, sum};
 
 use super::describe::{ShownOffset, progress, report_beyond_end};
@@ -60,7 +61,7 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
     })
 }
 
-async fn described(admin: &Admin, names: &[String]) -> Result<Vec<WholeGroup>> {
+async fn described(admin: &Admin, names: &[String]) -> Result<Vec<DescribeGroupResponse>> {
     let all = names.is_empty();
     let names = if all {
         let listed = admin.list_groups().await?;
@@ -71,7 +72,7 @@ async fn described(admin: &Admin, names: &[String]) -> Result<Vec<WholeGroup>> {
     };
     let mut groups = Vec::with_capacity(names.len());
     for name in names {
-        match admin.describe_whole_group(&name).await {
+        match admin.tools().describe_group(&name).await {
             Ok(group) => groups.push(group),
             // The group was deleted after it was listed.
             Err(error) if all && error.code() == Some(ErrorCode::GroupIdNotFound) => {}
@@ -86,11 +87,11 @@ async fn described(admin: &Admin, names: &[String]) -> Result<Vec<WholeGroup>> {
 }
 
 impl ShownLag {
-    fn new(group: &WholeGroup, readable: &BTreeMap<TopicPartition, Range<u64>>) -> Self {
+    fn new(group: &DescribeGroupResponse, readable: &BTreeMap<TopicPartition, Range<u64>>) -> Self {
         let partitions = progress(group, readable);
         Self {
-            group: group.description.group_id.clone(),
-            state: group.description.state.clone(),
+            group: group.group_id.clone(),
+            state: group.state.clone(),
             lag: sum(partitions.iter().map(|partition| partition.lag)),
             partitions,
         }

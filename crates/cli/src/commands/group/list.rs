@@ -3,7 +3,7 @@
 use anyhow::Result;
 use clap::Args;
 use serde::Serialize;
-use tidelog_client::admin::GroupListing;
+use tidelog_client::admin::v1::GroupSummary;
 
 use crate::args::ConnectFlags;
 use crate::output::{self, Columns, OutputFlag};
@@ -46,8 +46,8 @@ fn columns(groups: &[ShownListing]) -> Columns {
     columns
 }
 
-impl From<GroupListing> for ShownListing {
-    fn from(group: GroupListing) -> Self {
+impl From<GroupSummary> for ShownListing {
+    fn from(group: GroupSummary) -> Self {
         Self {
             group: group.group_id,
             state: group.state,

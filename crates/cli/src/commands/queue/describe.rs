@@ -4,10 +4,10 @@ use anyhow::Result;
 use clap::Args;
 use serde::Serialize;
 use serde_json::Value;
-use tidelog_client::admin::v1::{DescribeQueueResponse, QueueConfig};
-use tidelog_client::admin::{BindingEnd, QueueUse};
+use tidelog_client::admin::v1::list_bindings_request::End;
+use tidelog_client::admin::v1::{DescribeDeclaredQueueResponse, DescribeQueueResponse, QueueConfig};
 use tidelog_client::{Admin, ErrorKind, ExchangeBinding};
-use tidelog_toolkit::admin::{AdminExt as _, non_empty};
+use tidelog_toolkit::admin::{AdminExt as _, ExchangesExt as _, non_empty};
 use tidelog_toolkit::exchanges::{binding_json, queue_use_json};
 use tidelog_toolkit::queue::json::ShownDescription;
 use tidelog_toolkit::settings::shown_value;
@@ -86,9 +86,13 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
 }
 
 /// Returns the queue's part in AMQP's routing. With an older broker, a cluster cannot have any.
-async fn routing(admin: &Admin, queue: &str) -> (QueueUse, Vec<ExchangeBinding>) {
+async fn routing(admin: &Admin, queue: &str) -> (DescribeDeclaredQueueResponse, Vec<ExchangeBinding>) {
     let all = admin.exchanges("/");
-    let found = futures::future::try_join(all.queue_use(queue), all.bindings(BindingEnd::Queue(queue))).await;
+    let found = futures::future::try_join(
+        all.tools().queue_use(queue),
+        all.tools().bindings(End::Queue(queue.to_owned())),
+    )
+    .await;
     if let Err(error) = &found
         && error.kind() != ErrorKind::Unsupported
     {
@@ -192,7 +196,11 @@ fn workers(queue: &DescribeQueueResponse) -> Columns {
 
 /// Returns the settings by their flags. Unless the table is wide, a config without a flag appears
 /// only if the queue sets it.
-fn settings(details: &DescribeQueueResponse, queue_use: &QueueUse, wide: bool) -> Columns {
+fn settings(
+    details: &DescribeQueueResponse,
+    queue_use: &DescribeDeclaredQueueResponse,
+    wide: bool,
+) -> Columns {
     let serves_amqp = queue_use.declaration.is_some() || !queue_use.consumers.is_empty();
     let mut names = vec!["SETTING", "VALUE", "SOURCE"];
     names.extend(wide.then_some("CONFIG"));

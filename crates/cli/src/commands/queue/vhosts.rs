@@ -7,7 +7,7 @@ use clap::Args;
 use serde::Serialize;
 use tidelog_client::{Admin, ErrorCode};
 use tidelog_cluster::routing::Vhost;
-use tidelog_toolkit::admin::AdminExt as _;
+use tidelog_toolkit::admin::{AdminExt as _, ExchangesExt as _};
 
 use crate::args::ConnectFlags;
 use crate::output::{self, Columns, OutputFlag, unless_empty};
@@ -66,10 +66,10 @@ pub(super) async fn by_prefix(admin: &Admin, queues: &[String]) -> Result<BTreeM
         if prefix.is_empty() || vhosts.contains_key(prefix) {
             continue;
         }
-        let vhost = match routing.queue_use_page(queue, 1, None).await {
+        let vhost = match routing.tools().queue_use_page(queue, 1, None).await {
             // The queue was deleted after it was listed.
             Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => continue,
-            result => Vhost::new(&result?.0.vhost),
+            result => Vhost::new(&result?.vhost),
         };
         waiting::answered();
         if vhost.prefix() == prefix {

@@ -43,7 +43,7 @@ pub(super) async fn run(flags: &CommonFlags) -> Result<()> {
         .into_iter()
         .map(|user| user.user)
         .collect();
-    let cluster = admin.describe_cluster().await?;
+    let cluster = admin.tools().describe_cluster().await?;
     let live = cluster.brokers.iter().filter(|broker| broker.alive);
     let requests = live.map(async |broker| {
         (

@@ -6,9 +6,10 @@ use anyhow::{Result, ensure};
 use clap::Args;
 use serde::Serialize;
 use tidelog_client::Admin;
-use tidelog_client::admin::ConfigChange;
+use tidelog_client::admin::v1;
 use tidelog_cluster::balance::Goal;
 use tidelog_cluster::configs::TopicConfigs;
+use tidelog_toolkit::admin::{AdminExt as _, topic_settings};
 use tidelog_types::plural;
 
 use super::configs::{finds_bucket, name_and_value, no_effect_note, without_effect};
@@ -70,15 +71,13 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
     if let Some(factor) = flags.replication_factor {
         return set_factor(flags, factor as usize).await;
     }
-    let mut change = ConfigChange::default().validate_only(flags.dry_run);
-    for (name, value) in &flags.config {
-        change = change.set(name, value);
-    }
-    for name in &flags.delete_config {
-        change = change.remove(name);
-    }
+    let change = v1::AlterTopicConfigsRequest {
+        remove: flags.delete_config.clone(),
+        validate_only: flags.dry_run,
+        ..topic_settings(flags.config.clone())
+    };
     let admin = flags.connect.admin().await?;
-    if let Err(error) = admin.alter_topic_configs(&flags.name, change).await {
+    if let Err(error) = admin.tools().alter_topic_configs(&flags.name, change).await {
         return Err(refused(&admin, flags, error).await);
     }
     let shown = AlterOutput {

@@ -4,6 +4,7 @@ use tidelog_broker_server::has_no_effect;
 use tidelog_client::Admin;
 use tidelog_client::admin::{ConfigSource, TopicDescription};
 use tidelog_cluster::configs::bucket::needs_bucket;
+use tidelog_toolkit::admin::AdminExt as _;
 use tidelog_toolkit::units::without_unit;
 
 use crate::commands::cluster::status::figures;
@@ -37,7 +38,7 @@ pub(super) async fn finds_bucket(admin: &Admin, topic: &str, mut names: impl Ite
     if !names.any(needs_bucket) {
         return false;
     }
-    let reports = async { figures(admin, &admin.describe_cluster().await?).await };
+    let reports = async { figures(admin, &admin.tools().describe_cluster().await?).await };
     match reports.await {
         Ok(reports) if !reports.is_empty() => reports.values().any(|report| report.bucket.is_some()),
         _ => admin

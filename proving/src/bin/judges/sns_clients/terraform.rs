@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use tidelog_client::Admin;
 use tidelog_tests::kafka::sources;
 use tidelog_tests::program::stderr;
-use tidelog_toolkit::admin::AdminExt as _;
+use tidelog_toolkit::admin::{AdminExt as _, ExchangesExt as _};
 use tokio::process::Command;
 use tokio::time::timeout;
 
@@ -101,7 +101,8 @@ async fn names(admin: &Admin) -> Result<Vec<String>> {
     all.extend(
         admin
             .exchanges("/")
-            .list()
+            .tools()
+            .list_exchanges()
             .await?
             .into_iter()
             .map(|it| it.exchange.name),

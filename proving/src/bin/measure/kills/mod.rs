@@ -16,6 +16,7 @@ use tidelog_client::{Client, NewTopic};
 use tidelog_tests::kafka::KafkaClient;
 use tidelog_tests::scenario::in_sync;
 use tidelog_tests::wait;
+use tidelog_toolkit::admin::AdminExt as _;
 
 use brokers::Brokers;
 use library::Library;
@@ -94,7 +95,7 @@ async fn kill(
     balance(client, &brokers.kafka_bootstrap()?).await?;
     waits(probes, SystemTime::now()).await?;
     waits(probes, SystemTime::now() + CALM).await?;
-    let is_leader = client.admin().describe_cluster().await?.metadata_leader == Some(victim);
+    let is_leader = client.admin().tools().describe_cluster().await?.leader() == Some(victim);
     let waits = waits(probes, brokers.kill(victim)?).await?;
     let named = probes.iter().zip(&waits);
     let named: Vec<_> = named

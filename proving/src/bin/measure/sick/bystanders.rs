@@ -9,6 +9,7 @@ use tidelog_tests::cluster::Cluster;
 use tidelog_tests::stalls::Stalls;
 use tidelog_tests::steps::{bystanders, queues};
 use tidelog_tests::wait;
+use tidelog_toolkit::admin::AdminExt as _;
 use tokio::time::{Instant, sleep};
 
 use super::brokers::{BROKERS, RECOVERY};
@@ -43,7 +44,7 @@ async fn case(victim: u32, duration: Duration) -> Result<BTreeMap<&'static str, 
         .started()
         .await?;
     let admin = queues::connect(&cluster).await?.admin();
-    let leader = async || admin.describe_cluster().await?.metadata_leader.context("none");
+    let leader = async || admin.tools().describe_cluster().await?.leader().context("none");
     let first = wait::until("a metadata leader", RECOVERY, leader).await?;
     let victim = 1 + (first + victim - 2) % BROKERS as u32;
     let (_subscriber, all) = bystanders::prepare(&cluster, victim, CLIENTS).await?;

@@ -4,9 +4,9 @@
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use tidelog_client::admin::ConfigChange;
 use tidelog_client::{Client, NewTopic};
 use tidelog_tests::cluster::Cluster;
+use tidelog_toolkit::admin::{AdminExt as _, topic_settings};
 use tokio::task::block_in_place;
 use tokio::time::interval;
 
@@ -39,10 +39,14 @@ pub(crate) async fn measure() -> Result<()> {
     let before = pace::run(client.clone(), Duration::from_secs(SECONDS_BEFORE)).await?;
 
     let tenth = TOTAL_BYTES / 10 / (TOPICS as u64 * u64::from(PARTITIONS));
-    let shorter = ConfigChange::default().set("retention.bytes", tenth.to_string());
+    let shorter = topic_settings([("retention.bytes", tenth.to_string())]);
     let during = tokio::spawn(pace::run(client.clone(), Duration::from_secs(SECONDS)));
     for name in &names {
-        client.admin().alter_topic_configs(name, shorter.clone()).await?;
+        client
+            .admin()
+            .tools()
+            .alter_topic_configs(name, shorter.clone())
+            .await?;
     }
     let samples = samples(&cluster).await?;
     report(&samples);

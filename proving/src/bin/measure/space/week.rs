@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use futures::stream::{StreamExt, TryStreamExt, iter};
-use tidelog_client::admin::ConfigChange;
 use tidelog_client::{Client, NewTopic, OffsetReset, Record};
 use tidelog_tests::cluster::{Broker, Cluster};
+use tidelog_toolkit::admin::{AdminExt as _, topic_settings};
 use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 
@@ -204,8 +204,8 @@ async fn change_topics(client: &Client, stop: &CancellationToken) -> Result<()> 
 async fn change_configs(client: &Client, stop: &CancellationToken) -> Result<()> {
     let alter = async |number: usize| {
         let max_bytes = (1_000_000 + number % 1000).to_string();
-        let change = ConfigChange::default().set("max.message.bytes", max_bytes);
-        client.admin().alter_topic_configs(EVENTS, change).await
+        let change = topic_settings([("max.message.bytes", max_bytes)]);
+        client.admin().tools().alter_topic_configs(EVENTS, change).await
     };
     iter(1..)
         .take_until(stop.cancelled())

@@ -51,6 +51,7 @@ impl Site {
         let report = self
             .client
             .admin()
+            .tools()
             .broker_report(&self.cluster.bootstrap()[0])
             .await?;
         report.bucket.context("the broker has no bucket")

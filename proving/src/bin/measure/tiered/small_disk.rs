@@ -13,6 +13,7 @@ use tidelog_tests::bucket::Store;
 use tidelog_tests::kafka::{self, sources};
 use tidelog_tests::small_disk::SmallDisk;
 use tidelog_tests::steps::backup::number;
+use tidelog_toolkit::admin::AdminExt as _;
 use tokio::time::{sleep, timeout};
 
 use super::options::Options;
@@ -110,7 +111,7 @@ async fn watch(site: &Site, mib: u64, name: &str, step: impl Future<Output = Res
 async fn sample_caches(site: &Site, peak: &mut u64) -> Result<()> {
     loop {
         for address in site.cluster.bootstrap() {
-            let report = site.client.admin().broker_report(&address).await?.bucket;
+            let report = site.client.admin().tools().broker_report(&address).await?.bucket;
             *peak = report.context("the broker has no bucket")?.cache_bytes.max(*peak);
         }
         sleep(PAUSE).await;

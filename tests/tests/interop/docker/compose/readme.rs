@@ -1,5 +1,7 @@
 //! Follows the README from `docker compose up` to a group of two members.
 
+use tidelog_toolkit::admin::{AdminExt as _, each_partition};
+
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::path::Path;
@@ -58,8 +60,12 @@ fn instance(output: &Path) -> Result<Child> {
 /// Waits until the group's members own these numbers of partitions.
 async fn members_own(client: &Client, expected: &[usize]) -> Result<()> {
     wait::until("the members to own their partitions", TIMEOUT, async || {
-        let group = client.admin().describe_group("shipping").await?;
-        let counts: Vec<_> = group.members.iter().map(|member| member.assigned.len()).collect();
+        let group = client.admin().tools().describe_group("shipping").await?;
+        let counts: Vec<_> = group
+            .members
+            .iter()
+            .map(|member| each_partition(&member.assigned).count())
+            .collect();
         ensure!(counts == expected, "{group:?}");
         Ok(())
     })

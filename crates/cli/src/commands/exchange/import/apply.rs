@@ -5,7 +5,7 @@ use std::pin::pin;
 use anyhow::{Context, Result};
 use futures::{StreamExt as _, stream};
 use tidelog_client::{Admin, Error, ErrorCode};
-use tidelog_toolkit::admin::{AdminExt as _, Password, secret_of};
+use tidelog_toolkit::admin::{AdminExt as _, ExchangesExt as _, Password, secret_of};
 
 use super::plan::{Plan, Secret, Step, Subject, Work};
 use crate::{output, report, waiting};
@@ -77,7 +77,7 @@ async fn perform(admin: &Admin, subject: &Subject, work: &Work) -> Result<Option
         Work::Exchange(exchange) => routing.declare(exchange).await?,
         Work::Queue(queue) => routing.declare_queue(queue).await?,
         Work::Bind(binding) => routing.bind(binding).await?,
-        Work::Policy(policy) => routing.set_policy(policy).await?,
+        Work::Policy(policy) => routing.tools().set_policy(policy).await?,
         Work::Rules(rules) => {
             for some in rules.chunks(MAX_RULES) {
                 admin.tools().add_acls(some.iter().cloned()).await?;

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use anyhow::Result;
-use tidelog_client::admin::{Argument, BindingEnd};
+use tidelog_client::admin::Argument;
+use tidelog_client::admin::v1::list_bindings_request::End;
 use tidelog_client::{Admin, ErrorCode, ExchangeBinding, QueueDeclaration};
 use tidelog_cluster::routing::Vhost;
-use tidelog_toolkit::admin::AdminExt as _;
-use tidelog_toolkit::admin::ExchangesExt as _;
+use tidelog_toolkit::admin::{AdminExt as _, ExchangesExt as _};
 use tidelog_toolkit::exchanges::arguments_text;
 use tidelog_types::setting::queue::QUEUE_TYPE;
 
@@ -39,7 +39,12 @@ pub(super) async fn mark(admin: &Admin, cluster: &Inventory, plan: &mut Plan) ->
             Some(Work::Bind(binding)) => {
                 let wanted = bind::listed(&vhost, binding.clone());
                 if cluster.exchanges.contains_key(&wanted.source) && sources.insert(wanted.source.clone()) {
-                    let found = visible(routing.bindings(BindingEnd::Exchange(&wanted.source)).await)?;
+                    let found = visible(
+                        routing
+                            .tools()
+                            .bindings(End::Exchange(wanted.source.clone()))
+                            .await,
+                    )?;
                     bindings.extend(found.iter().map(identity));
                 }
                 bindings.contains(&identity(&wanted))
@@ -97,8 +102,8 @@ async fn other_vhost(admin: &Admin, vhost: &Vhost, queue: &str) -> Result<Option
     if !queue.contains('.') {
         return Ok(None);
     }
-    let found = admin.exchanges("/").queue_use_page(queue, 1, None).await;
-    let names = visible(found.map(|(usage, _)| vec![usage.vhost]))?;
+    let found = admin.exchanges("/").tools().queue_use_page(queue, 1, None).await;
+    let names = visible(found.map(|usage| vec![usage.vhost]))?;
     let mut declared = names
         .iter()
         .filter(|name| !name.is_empty())

@@ -5,11 +5,11 @@ use std::fmt;
 
 use anyhow::Result;
 use serde::Serialize;
-use tidelog_client::admin::Policy;
+use tidelog_client::admin::v1::Policy;
 use tidelog_client::{Admin, Exchange, ExchangeBinding, QueueDeclaration};
 use tidelog_cluster::level::SIXTH;
 use tidelog_cluster::routing::Vhost;
-use tidelog_toolkit::admin::{AclRule, AdminExt as _, non_empty};
+use tidelog_toolkit::admin::{AclRule, AdminExt as _, ExchangesExt as _, non_empty};
 
 use super::file::Definitions;
 use crate::output::{Columns, or_dash, unless_empty};
@@ -38,8 +38,9 @@ pub(super) struct Inventory {
 impl Inventory {
     pub(super) async fn fetch(admin: &Admin, file: &Definitions) -> Result<Self> {
         let mut cluster = Self::default();
-        for one in admin.exchanges("/").list().await? {
-            cluster.exchanges.insert(one.exchange.name.clone(), one.exchange);
+        for one in admin.exchanges("/").tools().list_exchanges().await? {
+            let exchange = Exchange::from(one.exchange());
+            cluster.exchanges.insert(exchange.name.clone(), exchange);
         }
         let topics = admin.list_topics(true).await?.topics;
         cluster.topics.extend(topics.into_iter().map(|topic| topic.name));
@@ -51,7 +52,7 @@ impl Inventory {
             cluster.vhosts.extend(prefix.filter(|prefix| !prefix.is_empty()));
             cluster.queues.insert(queue.name);
         }
-        cluster.is_level_six = admin.describe_cluster().await?.feature_level >= SIXTH.0;
+        cluster.is_level_six = admin.tools().describe_cluster().await?.feature_level >= SIXTH.0;
         // The users' root vhosts also concern a file without users.
         if cluster.is_level_six || !file.users.is_empty() || !file.permissions.is_empty() {
             match admin.tools().list_users().await {
@@ -70,7 +71,7 @@ impl Inventory {
             }
         }
         if cluster.is_level_six {
-            cluster.policies = admin.exchanges("/").policies().await?;
+            cluster.policies = admin.exchanges("/").tools().policies().await?;
         }
         Ok(cluster)
     }

@@ -4,8 +4,9 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidelog_client::admin::Policy;
+use tidelog_client::admin::v1::Policy;
 use tidelog_cluster::routing::{self, PolicyId, Vhost};
+use tidelog_toolkit::admin::{arguments_of, new_policy};
 use tidelog_toolkit::exchanges::{arguments_from_json, arguments_text};
 use tidelog_types::{ErrorCode, Refusal, plural};
 
@@ -74,11 +75,15 @@ fn step(
         definition: scalars(&definition),
     };
     valid.check()?;
-    let mut wanted = Policy::new(&one.name, &one.pattern, arguments_from_json(&definition));
+    let mut wanted = new_policy(&one.name, &one.pattern, arguments_from_json(&definition));
     valid.apply_to.name().clone_into(&mut wanted.apply_to);
-    (wanted.priority, wanted.is_operator) = (valid.priority, valid.is_operator);
-    let mut detail = format!("{} for /{}/", arguments_text(&wanted.definition), one.pattern);
-    let id = |one: &Policy| PolicyId::new(&Vhost::new(&one.vhost), &one.name, one.is_operator);
+    (wanted.priority, wanted.operator) = (valid.priority, valid.is_operator);
+    let mut detail = format!(
+        "{} for /{}/",
+        arguments_text(&arguments_of(&wanted.definition)),
+        one.pattern
+    );
+    let id = |one: &Policy| PolicyId::new(&Vhost::new(&one.vhost), &one.name, one.operator);
     match cluster.policies.iter().find(|known| id(known) == valid.id()) {
         Some(known) if settings(known) == settings(&wanted) => {
             Ok(Step::new(subject, KEEP, detail, Work::Nothing))

@@ -1,7 +1,8 @@
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
-use tidelog_client::admin::{Argument, Policy};
+use tidelog_client::admin::Argument;
+use tidelog_toolkit::admin::new_policy;
 
 use super::plan::{Secret, Work};
 use super::*;
@@ -146,7 +147,7 @@ fn policies_come_before_queues_and_highest_first() {
     assert_eq!(policy_lines(&policies, &cluster), expected);
     for (ttl_ms, action) in [(100, "keep low"), (5, "leave-out low it exists")] {
         let definition = [("message-ttl".to_owned(), Argument::Integer(ttl_ms))];
-        cluster.policies = vec![Policy::new("low", "", definition.into())];
+        cluster.policies = vec![new_policy("low", "", definition.into())];
         assert!(policy_lines(&policies, &cluster)[2].starts_with(action));
     }
 }

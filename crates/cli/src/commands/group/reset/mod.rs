@@ -7,6 +7,7 @@ use anyhow::Result;
 use clap::Args;
 use serde::Serialize;
 use tidelog_client::{Admin, Client, ErrorCode, TopicPartition};
+use tidelog_toolkit::admin::AdminExt as _;
 use tidelog_toolkit::reset::{PartitionReset, Positions, Reset, ResetError, SkipLimit, positions};
 use tidelog_types::plural;
 
@@ -100,7 +101,7 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
                 );
                 Failure::new(Exit::Failed, format!("{refused}; {advice}"))
             })?;
-        admin.commit_copied_offsets(&flags.group, offsets).await?;
+        admin.tools().commit_copied_offsets(&flags.group, offsets).await?;
     }
     for note in reset.partitions.values().filter_map(|new| new.note.as_deref()) {
         crate::report!("{note}");
@@ -151,7 +152,7 @@ fn report_dry_run(flags: &Flags, reset: &Reset, members: usize) {
 /// Returns the number of members in the group. With named topics, a group that does not exist
 /// counts as empty, so that offsets can be set before its first member joins.
 async fn members(admin: &Admin, flags: &Flags) -> Result<usize> {
-    match admin.describe_group(&flags.group).await {
+    match admin.tools().describe_group(&flags.group).await {
         Ok(group) => Ok(group.members.len()),
         Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) && !flags.is_of_positions() => Ok(0),
         Err(error) => Err(suggest::group_error(admin, &flags.group, error).await),
