@@ -356,7 +356,7 @@ async fn successor_keeps_metadata_lost_by_leaders_disk() -> Result<()> {
         .tools()
         .describe_cluster()
         .await?
-        .metadata_leader;
+        .leader();
     shimmed.fake_syncs_on(leader.context("somebody leads the metadata")?)?;
     let made: Vec<String> = (0..5).map(|number| format!("made-late-{number}")).collect();
     for name in &made {

@@ -1,12 +1,11 @@
 //! Follows the README from `docker compose up` to a group of two members.
 
-use tidelog_toolkit::admin::{AdminExt as _, each_partition};
-
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::path::Path;
 
 use tidelog_tests::program::examples;
+use tidelog_toolkit::admin::{AdminExt as _, each_partition};
 use tokio::process::{Child, Command};
 
 use super::*;
