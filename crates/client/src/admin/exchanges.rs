@@ -7,7 +7,7 @@ use crate::admin_types::exchanges::{
 use crate::error::Result;
 use crate::wire::exchanges::{destination, encoded};
 
-/// Manages the routing of one vhost, which AMQP's clients use.
+/// Declares the routing of one vhost, which AMQP's clients use.
 ///
 /// Arguments have names as that vhost's clients write them. Results have the cluster's names:
 /// `orders` in the vhost `shop` is `shop.orders`, which is also its name in `/`.

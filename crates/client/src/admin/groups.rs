@@ -9,7 +9,6 @@ use tokio::time::Instant;
 use super::{ATTEMPT_TIMEOUT, Admin, METADATA_LAG, Retry, v1};
 use crate::admin_types::{CommittedOffset, GroupListings};
 use crate::connection::Channel;
-
 use crate::error::Result;
 use crate::wire::RefusalWithHint;
 use crate::wire::groups::{self as wire, Committer};

@@ -4,7 +4,6 @@ mod call;
 mod change;
 pub(crate) mod exchanges;
 mod groups;
-
 mod mirrors;
 pub(crate) mod queues;
 pub(crate) mod read;
@@ -32,7 +31,6 @@ use crate::wire::{accepted, admin as wire, unary};
 
 pub use self::call::Route;
 pub use self::exchanges::Exchanges;
-
 pub use self::mirrors::PartitionCopy;
 pub use self::read::{Excerpt, ExcerptBatch, OpenBatch, StoredBatch};
 pub use self::route::QueueRoute;
@@ -41,7 +39,6 @@ pub use crate::admin_types::exchanges::{
     Argument, Arguments, Destination, Exchange, ExchangeBinding, MessageRoute, QueueDeclaration,
 };
 pub use crate::admin_types::queues::NewQueue;
-
 pub use crate::admin_types::{
     CommittedOffset, ConfigSource, CreatedTopic, DeletedListing, DeletedTopic, GroupListings, NewPartitions,
     PartitionDescription, TopicConfig, TopicDescription, TopicKey, TopicListing, TopicListings,

@@ -13,7 +13,6 @@ use tidelog_types::{
 };
 
 use crate::admin::{Admin, Route, v1};
-
 use crate::client::Client;
 use crate::encoded::EncodedRecord;
 use crate::error::{Error, ErrorKind, Result};

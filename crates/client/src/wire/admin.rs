@@ -5,10 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tidelog_api::v1;
-
-use tidelog_types::bucket::PartitionTiers;
-
 use tidelog_types::TopicId;
+use tidelog_types::bucket::PartitionTiers;
 
 use super::{accepted, id_bytes, malformed, next_page, unary};
 use crate::admin_types::{

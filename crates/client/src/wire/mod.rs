@@ -1,5 +1,4 @@
-//! The only part of this crate that uses protobuf, apart from tests. It makes the calls and
-//! converts their messages to domain types.
+//! Makes the calls of the gRPC API, and converts their messages to domain types.
 
 pub(crate) mod admin;
 pub(crate) mod exchanges;
@@ -11,7 +10,6 @@ pub(crate) mod mirrors;
 pub(crate) mod produce;
 pub(crate) mod queue_messages;
 pub(crate) mod queues;
-
 pub(crate) mod session;
 pub(crate) mod transactions;
 pub(crate) mod work;

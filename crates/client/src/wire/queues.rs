@@ -10,7 +10,6 @@ use super::{accepted, unary};
 use crate::admin_types::queues::NewQueue;
 use crate::connection::Channel;
 use crate::error::{Error, ErrorKind, Result};
-
 use crate::record::Header;
 
 pub(crate) async fn create(channel: Channel, queue: NewQueue, id: QueueId, timeout: Duration) -> Result<()> {

@@ -1,8 +1,7 @@
 //! Mirrors, which copy another cluster's topics with their offsets.
 
-use std::time::Duration;
-
 use std::sync::LazyLock;
+use std::time::Duration;
 
 use tidelog_client::Result;
 use tidelog_client::admin::v1;

@@ -9,7 +9,6 @@ use futures::StreamExt;
 use indicatif::{BinaryBytes, HumanDuration};
 use serde::Serialize;
 use tidelog_client::Admin;
-
 use tidelog_client::admin::v1::{BrokerDescription, BrokerRole, DescribeClusterResponse};
 use tidelog_toolkit::admin::{AdminExt as _, BrokerReport};
 use tidelog_toolkit::verdict::sick;
