@@ -155,7 +155,7 @@ pub(crate) fn measure(args: &MeasureArgs) -> Result<()> {
     if args.rest.iter().any(|flag| flag == "--cloud") {
         prerequisites::for_slow_links()?;
     }
-    if ["transactions", "amqp", "mirror"].contains(&args.what.as_str()) {
+    if ["transactions", "amqp", "mirror", "handler"].contains(&args.what.as_str()) {
         prerequisites::for_java()?;
     }
     if ["queue", "peers", "shapes"].contains(&args.what.as_str()) {

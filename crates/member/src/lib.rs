@@ -12,6 +12,7 @@
 pub mod covers;
 pub mod marks;
 pub mod membership;
+pub mod quick_map;
 pub mod ranges;
 pub mod reconcile;
 pub mod scheduler;

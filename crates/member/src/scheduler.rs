@@ -14,13 +14,14 @@ mod partition;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{Offset, TopicIdPartition};
 
 use self::partition::Partition;
+use crate::quick_map::QuickMap;
 
 /// A partition takes at least this many unfinished records, if their size allows.
 const MIN_WINDOW: usize = 1000;
@@ -114,7 +115,7 @@ pub enum Outcome {
 #[derive(Debug)]
 pub struct Scheduler<T> {
     settings: Settings,
-    partitions: BTreeMap<TopicIdPartition, Partition<T>>,
+    partitions: QuickMap<TopicIdPartition, Partition<T>>,
     /// The partitions that may have a record to start.
     turns: VecDeque<TopicIdPartition>,
     retries: BTreeSet<(Duration, TopicIdPartition, Offset)>,
@@ -125,10 +126,10 @@ pub struct Scheduler<T> {
 }
 
 impl<T> Scheduler<T> {
-    pub const fn new(settings: Settings) -> Self {
+    pub fn new(settings: Settings) -> Self {
         Self {
             settings,
-            partitions: BTreeMap::new(),
+            partitions: QuickMap::default(),
             turns: VecDeque::new(),
             retries: BTreeSet::new(),
             running: 0,

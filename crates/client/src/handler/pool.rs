@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use tidelog_member::quick_map::QuickMap;
 use tidelog_member::scheduler::{Job, Order, Outcome, Scheduler, Settings, Turn};
 use tidelog_types::{Offset, PartitionIndex, TopicIdPartition, TopicName};
 use tokio::sync::Notify;
@@ -115,7 +116,7 @@ pub(super) struct Source {
 #[derive(Debug)]
 pub(super) struct State {
     pub(super) scheduler: Scheduler<Entry>,
-    pub(super) sources: BTreeMap<TopicIdPartition, Source>,
+    pub(super) sources: QuickMap<TopicIdPartition, Source>,
     pub(super) stats: Stats,
     pub(super) warnings: Warnings,
     pub(super) is_stopping: bool,
@@ -171,7 +172,7 @@ impl Pool {
     pub(super) fn new(feed: Feed, policy: Policy) -> Self {
         let state = State {
             scheduler: Scheduler::new(policy.settings),
-            sources: BTreeMap::new(),
+            sources: QuickMap::default(),
             stats: Stats::default(),
             warnings: Warnings::default(),
             is_stopping: false,

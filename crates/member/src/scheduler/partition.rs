@@ -2,36 +2,15 @@
 
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
-use std::hash::{BuildHasherDefault, Hasher};
 use std::time::Duration;
 
 use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{Offset, TopicIdPartition};
 
 use super::{Job, Turn};
+use crate::quick_map::QuickMap;
 
-/// Its hasher has no seed, so a run replays.
-type Lanes<T> = std::collections::HashMap<u64, VecDeque<Job<T>>, BuildHasherDefault<LaneHasher>>;
-
-/// Only spreads a lane's bits, since a lane is a hash already.
-#[derive(Debug, Default)]
-struct LaneHasher(u64);
-
-impl Hasher for LaneHasher {
-    fn write(&mut self, bytes: &[u8]) {
-        for byte in bytes {
-            self.write_u64(self.0 ^ u64::from(*byte));
-        }
-    }
-
-    fn write_u64(&mut self, lane: u64) {
-        self.0 = lane.wrapping_mul(0x9e37_79b9_7f4a_7c15);
-    }
-
-    fn finish(&self) -> u64 {
-        self.0
-    }
-}
+type Lanes<T> = QuickMap<u64, VecDeque<Job<T>>>;
 
 /// A turn that runs.
 #[derive(Debug)]
