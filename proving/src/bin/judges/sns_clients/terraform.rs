@@ -105,7 +105,7 @@ async fn names(admin: &Admin) -> Result<Vec<String>> {
             .list_exchanges()
             .await?
             .into_iter()
-            .map(|it| it.exchange.name),
+            .map(|it| it.exchange().name.clone()),
     );
     all.retain(|name| name.starts_with("shop-") || name.starts_with("order-placed"));
     Ok(all)
