@@ -335,7 +335,7 @@ impl Session {
                 unknown_topics,
             } => {
                 self.shared.with_slots(|slots| {
-                    slots.unknown_topic = unknown_topics.first().map(ToString::to_string)
+                    slots.unknown_topic = unknown_topics.first().map(ToString::to_string);
                 });
                 if !unknown_topics.is_empty() {
                     let names: Vec<String> = unknown_topics.iter().map(ToString::to_string).collect();
