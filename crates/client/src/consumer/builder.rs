@@ -344,7 +344,7 @@ async fn auto_commit_loop(interval: Duration, committer: Committer) {
 ///
 /// ```no_run
 /// # async fn example(client: tidelog_client::Client) -> tidelog_client::Result<()> {
-/// use tidelog_client::{OffsetAt, StartAt};
+/// use tidelog_client::{OffsetAt, consumer::StartAt};
 ///
 /// let mut consumer = client
 ///     .consumer()

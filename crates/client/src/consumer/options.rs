@@ -35,7 +35,7 @@ impl OffsetReset {
 /// The position at which reading starts.
 ///
 /// ```
-/// use tidelog_client::{OffsetAt, StartAt};
+/// use tidelog_client::{OffsetAt, consumer::StartAt};
 ///
 /// assert_eq!(StartAt::from(42), StartAt::Offset(42));
 /// assert_eq!(StartAt::from(OffsetAt::Earliest), StartAt::At(OffsetAt::Earliest));
