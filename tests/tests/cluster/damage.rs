@@ -76,7 +76,7 @@ async fn directory_of(client: &Client, id: u32) -> Result<DirectoryId> {
     let cluster = client.admin().tools().describe_cluster().await?;
     let broker = cluster.brokers.iter().find(|broker| broker.broker_id == id);
     broker
-        .and_then(|broker| broker.directory())
+        .and_then(tidelog_client::admin::v1::BrokerDescription::directory)
         .with_context(|| format!("broker {id} has no directory: {:?}", cluster.brokers))
 }
 

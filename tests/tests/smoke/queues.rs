@@ -364,14 +364,8 @@ async fn dead_letters_after_changes(client: &Client) -> Result<()> {
         .await?;
     queue.until_counts([0; 4]).await?;
     let copy_topic = async || {
-        anyhow::Ok(
-            queue
-                .inspect(0)
-                .await?
-                .dead_letter
-                .as_ref()
-                .map(|copy| copy.topic.clone()),
-        )
+        let copy = queue.inspect(0).await?.dead_letter.clone();
+        anyhow::Ok(copy.map(|copy| copy.topic).filter(|topic| !topic.is_empty()))
     };
     ensure!(
         copy_topic()
