@@ -80,7 +80,7 @@ impl fmt::Display for SkipError {
     }
 }
 
-/// A group's positions, as [`Admin::group_positions`] gives them.
+/// A group's positions, as `group_positions` gives them.
 pub type Positions = BTreeMap<TopicPartition, Option<CommittedOffset>>;
 
 /// Returns a group's positions. A group that does not exist has none.
@@ -229,7 +229,7 @@ impl Reset {
         )
     }
 
-    /// Returns the offsets for [`Admin::commit_copied_offsets`], unless they skip too many records.
+    /// Returns the offsets for `commit_copied_offsets`, unless they skip too many records.
     pub fn offsets(
         &self,
         limit: SkipLimit,
