@@ -21,7 +21,8 @@ const TIMEOUT_S: &str = "300";
 const CLIENT_PAGE: &str = "docs/using/rust-client.md";
 const CLIENT: &str = "tidelog-client";
 /// The crates that the examples use beside the client.
-const FOR_EXAMPLES: &str = r#"prost = "0.14"
+const FOR_EXAMPLES: &str = r#"parking_lot = "0.13"
+prost = "0.14"
 serde = { version = "1", features = ["derive"] }
 serde_json = "1"
 tokio = { version = "1", features = ["full"] }
