@@ -48,11 +48,16 @@ impl<P: Ord + Clone> RevocationTracker<P> {
         self.last_assignment.clone_from(target);
     }
 
+    /// True if a Revoked message for the assignment `version` counts. It does not if the coordinator
+    /// expects none, or expects it only after a newer assignment.
+    pub fn is_due(&self, version: u64) -> bool {
+        self.version.is_some_and(|owed| version >= owed)
+    }
+
     /// Records that the member has applied the assignment `version`. Returns true if Revoked must
-    /// be sent now. Returns false if the coordinator expects no Revoked message, or expects it only
-    /// after a newer assignment.
+    /// be sent now.
     pub fn reconciled(&mut self, version: u64) -> bool {
-        let waits = self.version.is_some_and(|owed| version >= owed);
+        let waits = self.is_due(version);
         if waits {
             self.version = None;
         }

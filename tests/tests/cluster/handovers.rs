@@ -191,6 +191,56 @@ async fn partition_moves_only_after_its_running_handler_has_finished() -> Result
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn hanging_handler_keeps_only_its_own_partition() -> Result<()> {
+    let (_cluster, client) = start(1, &[]).await?;
+    let orders = NewTopic::new("orders").partitions(6);
+    client.admin().create_topic(orders).await?;
+    let producer = client.producer().build().await?;
+    // Whichever three partitions move, one or two of them hang.
+    let handler = async |order: Delivery| {
+        if [2, 5].contains(&order.partition) {
+            std::future::pending::<()>().await;
+        }
+        Ok(())
+    };
+    let runner = group(&client).concurrency(6);
+    let monitor = runner.monitor();
+    let running = tokio::spawn(runner.run(std::future::pending::<()>(), handler));
+    for partition in [2, 5] {
+        producer
+            .send(record("orders", "hangs").partition(partition))
+            .await?;
+    }
+    wait::until("both handlers", TIMEOUT, async || {
+        ensure!(monitor.stats().running == 2);
+        Ok(())
+    })
+    .await?;
+    let second = group(&client).build().await?;
+    wait::until("the other partitions to move", TIMEOUT, async || {
+        let moved: Vec<_> = second.assignment().iter().map(|one| one.partition.0).collect();
+        ensure!(!moved.contains(&2) && !moved.contains(&5), "{moved:?}");
+        ensure!((1..3).contains(&moved.len()), "{moved:?}");
+        Ok(())
+    })
+    .await?;
+    running.abort();
+    Ok(())
+}
+
+#[tokio::test]
+async fn own_offsets_exclude_dead_letters() -> Result<()> {
+    let (_cluster, client) = start(1, &["orders"]).await?;
+    let runner = group(&client)
+        .offsets_from(async |_| Ok(None))
+        .dead_letters("dead");
+    let ended = runner.run(std::future::pending::<()>(), async |_: Delivery| Ok(()));
+    let error = timeout(TIMEOUT, ended).await?.err();
+    ensure!(error.is_some_and(|error| error.to_string().contains("could take effect twice")));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn transactional_runner_goes_on_when_its_topics_are_created_again() -> Result<()> {
     let (_cluster, client) = start(1, &["orders", "invoices"]).await?;
     let bill = async |order: Delivery| Ok([order.to_record("invoices")]);

@@ -223,6 +223,11 @@ impl Runner<GroupConsumerBuilder> {
                 "transactions commit their own offsets; remove the option `offsets_from`",
             ),
             (
+                has_store && self.dead_letters.is_some(),
+                "a dead letter cannot be stored together with your offset, so its record could take effect \
+                 twice; remove `dead_letters`, and store such a record in your database with its offset",
+            ),
+            (
                 self.dead_letters.is_some() && self.give_up.is_some(),
                 "a record that becomes a dead letter is not given up; remove `dead_letters` or `give_up`",
             ),

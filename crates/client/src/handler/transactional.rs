@@ -90,6 +90,7 @@ pub(super) async fn commit_results(pool: &Pool, mut producer: TransactionalProdu
                 Ok(())
             }
             [_, _, ..] if is_about_output(&error) => {
+                tracing::warn!(%error, "the cluster has refused an output, so handlers will run again");
                 max_inputs = inputs.len() / 2;
                 Ok(())
             }

@@ -56,8 +56,12 @@ pub(super) struct Directive {
 /// A message that the reconciler wants the session to send to the coordinator.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Command {
-    /// The member has given up all partitions that this assignment revoked.
-    Reconciled { stream: u64, version: u64 },
+    /// The member has given up partitions that this assignment revoked, or with `is_whole` all.
+    Reconciled {
+        stream: u64,
+        version: u64,
+        is_whole: bool,
+    },
     /// The member leaves the group, which ends the session.
     Leave,
 }

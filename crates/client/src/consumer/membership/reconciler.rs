@@ -5,10 +5,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt as _, StreamExt as _};
 use tidelog_member::reconcile::steps;
 use tidelog_types::{ErrorCode, TopicPartition};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 
 use super::{Command, Commands, Directive};
 use crate::client::Client;
@@ -19,6 +22,9 @@ use crate::consumer::slots::SlotId;
 use crate::consumer::store::Store;
 use crate::error::Result;
 use crate::wire::session::AssignedPartition;
+
+/// Time for which a partition that can move waits for others, so that they share one commit.
+const GATHERING: Duration = Duration::from_secs(1);
 
 /// State of the reconciler task.
 pub(crate) struct Reconciler {
@@ -72,31 +78,46 @@ impl Reconciler {
             &self.shared.with_slots(|slots| slots.owned(self.incarnation)),
             &target,
         );
+        let report = |is_whole| {
+            let _ = self.commands.send(Command::Reconciled {
+                stream: directive.stream,
+                version: directive.version,
+                is_whole,
+            });
+        };
         if !steps.revoke.is_empty() {
-            let ids = self.stop(&steps.revoke);
-            self.settle(&ids).await;
-            if self.shared.identity().incarnation != self.incarnation {
-                // The next directive reports the partitions as lost.
-                return;
-            }
-            if let Err(error) = self.revoke(&ids).await {
-                let error = match error.code() {
-                    // The log line states the consequence itself.
-                    Some(ErrorCode::FencedMemberEpoch) => error.fact(),
-                    _ => error.to_string(),
-                };
-                tracing::warn!(%error, "cannot commit offsets for revoked partitions, so their next owner may read some \
-                     records again");
+            let mut held = self.stop(&steps.revoke);
+            let since = (Instant::now(), self.shared.polls().0);
+            while !held.is_empty() {
+                let free = self.settle(&held, since).await;
+                if self.shared.identity().incarnation != self.incarnation {
+                    // The next directive reports the partitions as lost.
+                    return;
+                }
+                self.hand_over(&free).await;
+                held = &held - &free;
+                if !held.is_empty() {
+                    report(false);
+                }
             }
         }
-        let _ = self.commands.send(Command::Reconciled {
-            stream: directive.stream,
-            version: directive.version,
-        });
+        report(true);
         if steps.begin.is_empty() {
             self.assigned.send_replace(self.incarnation);
         } else {
             self.begin(steps.begin).await;
+        }
+    }
+
+    async fn hand_over(&self, ids: &BTreeSet<SlotId>) {
+        if let Err(error) = self.revoke(ids).await {
+            let error = match error.code() {
+                // The log line states the consequence itself.
+                Some(ErrorCode::FencedMemberEpoch) => error.fact(),
+                _ => error.to_string(),
+            };
+            tracing::warn!(%error, "cannot commit offsets for revoked partitions, so their next owner may read some \
+                 records again");
         }
     }
 
@@ -114,14 +135,16 @@ impl Reconciler {
         })
     }
 
-    /// Waits until the application holds no record of these partitions, or until the member ends or
-    /// loses them.
-    async fn settle(&self, ids: &BTreeSet<SlotId>) {
-        let (polls, _) = self.shared.polls();
+    /// Waits until the application holds no record of some of these partitions, and returns those.
+    /// Returns all if the member ends or loses them. `since` has the time and the number of polls
+    /// at which they were stopped.
+    async fn settle(&self, ids: &BTreeSet<SlotId>, (began, polls): (Instant, u64)) -> BTreeSet<SlotId> {
         let released = async {
-            for id in ids {
-                self.until_released(*id, polls).await;
-            }
+            let each = ids.iter().map(|id| self.until_released(*id, polls).map(|()| *id));
+            let mut each: FuturesUnordered<_> = each.collect();
+            let first = each.next().await;
+            let others = each.take_until(crate::runtime::sleep(GATHERING));
+            futures_util::stream::iter(first).chain(others).collect().await
         };
         let mut identities = self.shared.identities();
         let is_over = async {
@@ -131,9 +154,9 @@ impl Reconciler {
         };
         tokio::select! {
             biased;
-            () = released => {}
+            free = released => return free,
             () = is_over => {}
-            () = crate::runtime::sleep(self.handover_timeout) => {
+            () = crate::runtime::sleep(self.handover_timeout.saturating_sub(began.elapsed())) => {
                 let partitions: Vec<_> = self.names(ids).iter().map(ToString::to_string).collect();
                 tracing::warn!(
                     group = %self.committer.group(),
@@ -144,6 +167,7 @@ impl Reconciler {
                 );
             }
         }
+        ids.clone()
     }
 
     /// A record is held until its mark. Without that, it is held until it is dropped if other tasks

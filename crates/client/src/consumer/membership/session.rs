@@ -426,11 +426,15 @@ impl Session {
             Command::Reconciled {
                 stream: number,
                 version,
+                is_whole,
             } => {
                 // Revoked is not needed if the stream was reopened since, because the new Join
                 // already listed the owned partitions.
-                if number != self.stream || !stream.revocations.reconciled(version) {
+                if number != self.stream || !stream.revocations.is_due(version) {
                     return ControlFlow::Continue(());
+                }
+                if is_whole {
+                    stream.revocations.reconciled(version);
                 }
                 let identity = self.shared.identity();
                 MemberMessage::Revoked {
