@@ -48,8 +48,8 @@ impl<P: Ord + Clone> RevocationTracker<P> {
         self.last_assignment.clone_from(target);
     }
 
-    /// True if a Revoked message for the assignment `version` counts. It does not if the coordinator
-    /// expects none, or expects it only after a newer assignment.
+    /// True if a Revoked message for the assignment `version` counts. It does not if the
+    /// coordinator expects none, or expects it only after a newer assignment.
     pub fn is_due(&self, version: u64) -> bool {
         self.version.is_some_and(|owed| version >= owed)
     }
