@@ -10,10 +10,10 @@ use clap::Args;
 use parking_lot::Mutex;
 use rustix::time::{ClockId, clock_gettime};
 use tidelog_client::{Client, Delivery, NewTopic, Record};
-use tidelog_tests::checkout;
 use tidelog_tests::cluster::Cluster;
 use tidelog_tests::kafka::java::ClassPath;
 use tidelog_tests::python::scratch;
+use tidelog_tests::{checkout, kafka};
 use tokio_util::sync::CancellationToken;
 
 use crate::payload::payload;
@@ -110,12 +110,7 @@ pub(crate) async fn measure(options: &Options) -> Result<()> {
             if let Some(java) = java.as_ref().filter(|_| concurrency > 1) {
                 let records = options.records / LOADS[0].2;
                 let mut command = java.java(&["-Xmx2G"]);
-                command.args([
-                    "Parallel",
-                    &cluster.brokers()[0].bound("kafka")?,
-                    TOPIC,
-                    &group("java"),
-                ]);
+                command.args(["Parallel", &kafka::addresses(&cluster)?, TOPIC, &group("java")]);
                 command.args([wait_ms, concurrency as u64, records].map(|number| number.to_string()));
                 note(CONTENDERS[1], records, seconds_of(&mut command)?);
             }
