@@ -89,7 +89,7 @@ pub const KNOWN: [(Mutant, u64, FailureKind); 143] = [
     (Mutant::KeepOldHold, 159, By(Invariant::Q12)),
     (Mutant::EndMoveEarly, 32, By(Invariant::P41)),
     (Mutant::KeepRemovedReplica, 32, By(Invariant::P40)),
-    (Mutant::TakeLateJoin, 283, By(Invariant::T7)),
+    (Mutant::TakeLateJoin, 227, By(Invariant::T7)),
     (Mutant::JoinWithoutAsking, 13, By(Invariant::T2)),
     (Mutant::WriteMarkerTwice, 13, By(Invariant::T7)),
     (Mutant::ReadAboveStableOffset, 13, By(Invariant::T2)),
