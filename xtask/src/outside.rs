@@ -136,8 +136,13 @@ fn with_client(args: &OutsideArgs, folder: &Path) -> Result<()> {
 }
 
 fn with_released_programs(_: &OutsideArgs, folder: &Path) -> Result<()> {
-    let (sources, examples) = (tempfile::tempdir_in(folder)?, folder.join("examples"));
+    let sources = tempfile::tempdir_in(folder)?;
     releases::export(releases::NEWEST, sources.path())?;
+    // The programs include schemas by their paths in the checkout.
+    fs::rename(sources.path().join("examples"), folder.join("examples"))?;
+    let folder = &folder.join("crates/client");
+    fs::create_dir_all(folder)?;
+    let examples = folder.join("examples");
     fs::rename(sources.path().join("crates/client/examples"), &examples)?;
     for (name, page) in [("readme.rs", "README.md"), ("first.rs", CLIENT_PAGE)] {
         let page = tools::read(&sources.path().join(page))?;
