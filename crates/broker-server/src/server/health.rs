@@ -15,6 +15,7 @@ use tidelog_oidc::Providers;
 use tidelog_types::advice::Explanation;
 use tidelog_types::sickness::Sickness;
 use tidelog_types::{BrokerId, Trouble, TroubleKind};
+use tokio::sync::watch;
 
 use super::census;
 use super::disk::DiskHandle;
@@ -26,6 +27,8 @@ pub(super) struct HealthChecker {
     controller: Controller,
     replicas: Arc<ReplicaManager>,
     registration: Arc<OnceLock<Registration>>,
+    /// Logins wait for this too, so a ready broker accepts them.
+    is_caught_up: watch::Receiver<bool>,
     hanging: StallReceiver,
     disk: DiskHandle,
     providers: Arc<Providers>,
@@ -37,7 +40,7 @@ impl HealthChecker {
         metadata: Metadata,
         controller: Controller,
         replicas: Arc<ReplicaManager>,
-        registration: Arc<OnceLock<Registration>>,
+        (registration, is_caught_up): (Arc<OnceLock<Registration>>, watch::Receiver<bool>),
         hanging: StallReceiver,
         (disk, providers): (DiskHandle, Arc<Providers>),
     ) -> Self {
@@ -46,6 +49,7 @@ impl HealthChecker {
             controller,
             replicas,
             registration,
+            is_caught_up,
             hanging,
             disk,
             providers,
@@ -80,7 +84,9 @@ impl Health for HealthChecker {
                 reasons.push("not registered with the cluster".to_owned());
             }
             Some(status) if status.draining => reasons.push("shutting down".to_owned()),
-            Some(status) if status.fenced => reasons.push("catching up with the metadata".to_owned()),
+            Some(status) if status.fenced || !*self.is_caught_up.borrow() => {
+                reasons.push("catching up with the metadata".to_owned())
+            }
             Some(_) if self.replicas.is_fenced() => {
                 reasons.push("the broker's session with the cluster has expired".to_owned());
             }

@@ -317,11 +317,14 @@ impl Server {
         let links = Links::start(&replicas, metadata.peers().clone(), stop.child_token());
 
         let (hanging_now, hanging) = watch::channel(None);
+        let (caught_up, is_caught_up) = watch::channel(false);
+        let catching_up = readiness::note_caught_up(Arc::clone(&registration), caught_up);
+        tasks.spawn(stop_clients.clone().run_until_cancelled_owned(catching_up));
         let health: Arc<dyn Health> = Arc::new(HealthChecker::new(
             metadata.clone(),
             controller.clone(),
             Arc::clone(&replicas),
-            Arc::clone(&registration),
+            (Arc::clone(&registration), is_caught_up.clone()),
             hanging.clone(),
             (disk.handle(), Arc::clone(&providers)),
         ));
@@ -334,7 +337,7 @@ impl Server {
             metrics: &metrics,
             resources: &resources,
             health: &health,
-            registration: &registration,
+            is_caught_up,
             disk: disk.handle(),
             certs,
             providers: Arc::clone(&providers),

@@ -7,6 +7,7 @@ use tidelog_broker::controller::Registration;
 use tidelog_broker::health::Health;
 use tidelog_broker::ticks;
 use tidelog_cluster::sessions::HEARTBEATS_TO_STALE;
+use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -43,17 +44,20 @@ pub(super) async fn log_changes(health: Arc<dyn Health>, started: Instant, stopp
     }
 }
 
-/// Waits until the broker has caught up with the metadata for the first time since it started.
+/// Notes when the broker has caught up with the metadata for the first time since it started.
 /// Until then, it has only the metadata that it stored before its last shutdown.
-pub(super) async fn caught_up(registration: &OnceLock<Registration>) {
+pub(super) async fn note_caught_up(
+    registration: Arc<OnceLock<Registration>>,
+    caught_up: watch::Sender<bool>,
+) {
     let registration = loop {
         match registration.get() {
             Some(registration) => break registration,
             None => tokio::time::sleep(POLL_INTERVAL).await,
         }
     };
-    // An error means that the broker has stopped.
-    let _ = registration.status().wait_for(|status| !status.fenced).await;
+    let mut status = registration.status();
+    caught_up.send_replace(status.wait_for(|status| !status.fenced).await.is_ok());
 }
 
 /// Awaits a shutdown step that needs the metadata leader. Gives up and returns `None` once there

@@ -1,9 +1,8 @@
 //! Assembles the coordinators, and the services that the front ends call.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Instant;
 
-use tidelog_broker::controller::Registration;
 use tidelog_broker::coordinator::{Coordinators, Host};
 use tidelog_broker::group::{GroupKind, Groups};
 use tidelog_broker::health::Health;
@@ -45,7 +44,6 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::disk::DiskHandle;
-use super::readiness;
 use crate::config::Config;
 
 /// The components that the services are built on.
@@ -57,7 +55,7 @@ pub(super) struct Components<'a> {
     pub(super) metrics: &'a Arc<Metrics>,
     pub(super) resources: &'a Resources,
     pub(super) health: &'a Arc<dyn Health>,
-    pub(super) registration: &'a Arc<OnceLock<Registration>>,
+    pub(super) is_caught_up: watch::Receiver<bool>,
     pub(super) disk: DiskHandle,
     pub(super) certs: Option<Arc<BrokerCerts>>,
     pub(super) providers: Arc<Providers>,
@@ -146,7 +144,6 @@ impl Components<'_> {
             clock: clock.clone(),
         };
         self.report_topic_shares();
-        let is_caught_up = self.watch_catching_up();
         let images = metadata.clone();
         let topics = TopicService::new(
             metadata.clone(),
@@ -199,13 +196,13 @@ impl Components<'_> {
             logins: Logins::new(
                 authorizer,
                 clock.clone(),
-                is_caught_up.clone(),
+                self.is_caught_up.clone(),
                 Arc::clone(self.health),
                 (self.certs, self.providers),
             ),
             resources: self.resources.clone(),
             metrics: Arc::clone(metrics),
-            is_caught_up,
+            is_caught_up: self.is_caught_up,
             tasks: self.tasks.clone(),
             stop: self.stop.clone(),
         };
@@ -254,18 +251,6 @@ impl Components<'_> {
         let replicas = Arc::downgrade(self.replicas);
         self.resources
             .report(move || Some(replicas.upgrade()?.producer_shares()));
-    }
-
-    fn watch_catching_up(&self) -> watch::Receiver<bool> {
-        let (caught_up, is_caught_up) = watch::channel(false);
-        let (registration, stop) = (Arc::clone(self.registration), self.stop.clone());
-        self.tasks.spawn(async move {
-            let caught_up_once = readiness::caught_up(&registration);
-            if stop.run_until_cancelled(caught_up_once).await.is_some() {
-                caught_up.send_replace(true);
-            }
-        });
-        is_caught_up
     }
 
     fn about(&self) -> AboutBroker {
