@@ -180,6 +180,7 @@ impl Handshake<'_> {
             client_id: client_id(handshake::client_name(start.properties.view())),
             address: Some(address.ip()),
             port: address.port(),
+            next_fetches: None,
         }
     }
 

@@ -42,6 +42,7 @@ impl Callers {
             client_id: client_id(named.unwrap_or_default()),
             address: request.remote_addr().map(|address| address.ip()),
             port: request.remote_addr().map_or(0, |address| address.port()),
+            next_fetches: None,
         }
     }
 }

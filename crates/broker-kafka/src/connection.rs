@@ -237,6 +237,7 @@ impl KafkaProtocol {
             client_id: "".into(),
             address: Some(address.ip()),
             port: address.port(),
+            next_fetches: Some(self.api.log.note_next_fetches()),
         });
         let invalidated = sasl.invalidated();
         let frames = Frames::new(reads, Arc::clone(&usage), message_timeout);

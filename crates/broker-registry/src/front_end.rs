@@ -194,6 +194,7 @@ impl FrontEnd {
             client_id: client_id(text_of(head, &header::USER_AGENT)),
             address: Some(connection.origin.address.ip()),
             port: connection.origin.address.port(),
+            next_fetches: None,
         })
     }
 }

@@ -260,6 +260,7 @@ impl FrontEnd {
             client_id: client_id(library.unwrap_or_default()),
             address: Some(connection.origin.address.ip()),
             port: connection.origin.address.port(),
+            next_fetches: None,
         }
     }
 

@@ -1,10 +1,10 @@
 //! Makes a running reader give up its position in a topic that was deleted and created again.
 //!
 //! No group can remove a consumer that assigns its own partitions, and a position without a leader
-//! epoch looks valid in the new topic. But the reader's fetch has failed when the old topic was
-//! deleted, and that leader has reported the position to all brokers. The new leader refuses a
-//! fetch from exactly there as out of range, and answers the following lookup of the end with the
-//! log start. The coordinator ignores a commit of that position.
+//! epoch looks valid in the new topic. But when the old topic was deleted, its leader has reported
+//! the position of each open connection to all brokers. The new leader refuses a fetch from exactly
+//! there as out of range, and answers the following lookup of the end with the log start. The
+//! coordinator ignores a commit of that position.
 //!
 //! Several programs may be one reader, so each connection counts. The positions are withdrawn at
 //! all brokers once as many connections have started elsewhere, or a group has sent the reader one

@@ -261,6 +261,32 @@ async fn running_consumer_without_a_member_reads_a_recreated_topic_from_its_star
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn consumer_that_pauses_while_its_topic_is_recreated_reads_it_from_its_start() -> Result<()> {
+    let (cluster, address) = serve(&[]).await?;
+    let program = Program::of(&cluster);
+    produce(&program, "0", 5)?;
+    let mut consumer = Member::alone(&address, "billing", &[0]).await?;
+    let mut ended = Member::alone(&address, "billing", &[0]).await?;
+    assert_eq!(ended.error_at(0).await?, 0);
+    drop(ended);
+    produce(&program, "0", 1)?;
+    assert_eq!(consumer.error_at(0).await?, 0);
+    program.ok(&["topic", "delete", "t", "--yes"])?;
+    program.ok(&["topic", "create", "t", "-p", "1"])?;
+    produce(&program, "0", 8)?;
+
+    assert_eq!(consumer.error_at(6).await?, OFFSET_OUT_OF_RANGE);
+    assert_eq!(consumer.begin().await?, [0]);
+    let mut next = Member::alone(&address, "billing", &[0]).await?;
+    assert_eq!(
+        next.error_at(5).await?,
+        0,
+        "a closed connection leaves no position"
+    );
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn group_offset_that_equals_a_position_in_the_deleted_topic_is_served() -> Result<()> {
     let (cluster, address) = serve(&[]).await?;
     let program = Program::of(&cluster);

@@ -91,6 +91,7 @@ impl Access {
             client_id: client_id(agent.unwrap_or_default()),
             address: Some(connection.origin.address.ip()),
             port: connection.origin.address.port(),
+            next_fetches: None,
         };
         Ok((caller, login))
     }

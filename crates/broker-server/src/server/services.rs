@@ -122,6 +122,9 @@ impl Components<'_> {
             validator,
             Arc::clone(metrics),
         );
+        let reporting = log.clone().report_next_fetches();
+        self.tasks
+            .spawn(self.stop.clone().run_until_cancelled_owned(reporting));
         let leaders = Leaders::new(metadata.broker(), log.clone(), others);
         let rounds = GroupRounds::new(
             (metadata.clone(), Arc::clone(replicas)),

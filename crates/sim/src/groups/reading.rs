@@ -119,7 +119,7 @@ impl Reading {
         );
     }
 
-    /// Lets the waiting fetches of a topic fail, because it is being deleted.
+    /// Reports the positions in a topic that is being deleted, as its leaders do.
     pub(super) fn fail_fetches(&self, deleted: &TopicName, site: &mut Site) {
         let positions = self.cursors.iter().filter_map(|(named, cursor)| {
             Some(StalePosition {

@@ -11,6 +11,7 @@ use tidelog_types::{AclOperation, BrokerId, ErrorCode, Refusal, UserName};
 
 use super::authorizer::Authorizer;
 use super::teams::Teams;
+use crate::service::log::next_fetches::NextFetches;
 
 /// Maximum stored length of a client id, in bytes. A client may send an id of any length, and the
 /// id stays in memory for the lifetime of its stream.
@@ -38,6 +39,8 @@ pub struct Caller {
     pub address: Option<IpAddr>,
     /// The caller's port, which tells its connection from others. 0 without an address.
     pub port: u16,
+    /// Set for a connection whose reader may keep its positions when a topic is created again.
+    pub next_fetches: Option<Arc<NextFetches>>,
 }
 
 /// Truncates a client id to its first [`MAX_CLIENT_ID_BYTES`] for storage.
@@ -212,6 +215,7 @@ impl Caller {
             client_id: "test".into(),
             address: None,
             port: 0,
+            next_fetches: None,
         }
     }
 }

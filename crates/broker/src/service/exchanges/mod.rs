@@ -181,6 +181,7 @@ impl ExchangeService {
             client_id: "dead-letters".into(),
             address: owner.and_then(|owner| owner.address),
             port: 0,
+            next_fetches: None,
         }
     }
 

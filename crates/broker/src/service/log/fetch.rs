@@ -12,6 +12,7 @@ use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{ErrorCode, Offset, PartitionIndex, Refusal, TopicIdPartition};
 use tokio::time::Instant;
 
+use super::next_fetches::NextFetches;
 use super::{LogService, plain, stale};
 use crate::partition::{FetchPermit, FetchRequest, FetchResponse, Interrupt, PartitionData};
 use crate::service::access::authorizer::Direction;
@@ -63,6 +64,7 @@ impl LogService {
             let id = self.partition_of(found, index)?;
             if stale::may_confuse(topic) {
                 self.check_position(caller, (found, index), offset, &mut failed)?;
+                NextFetches::set(caller, (found, index), Offset::ZERO);
             }
             *count += 1;
             Ok(id)
@@ -110,9 +112,23 @@ impl LogService {
             for (result, (id, offset)) in results.by_ref().take(count) {
                 if let Some(Err(refused)) = &allowed {
                     *result = Err(refused.clone());
-                } else if result.is_err() && stale::may_confuse(&topic) {
-                    failed.extend(stale::position(caller, (&found, id.partition), offset));
+                } else if stale::may_confuse(&topic) {
+                    match result {
+                        Ok(data) => NextFetches::set(caller, (&found, id.partition), data.next_offset),
+                        Err(_) => failed.extend(stale::position(caller, (&found, id.partition), offset)),
+                    }
                 }
+            }
+            // The topic may have been deleted since its records were read.
+            if let Some(next) = &caller.next_fetches
+                && let image = self.image()
+                && image.topic(found.id).is_none()
+            {
+                failed.extend(
+                    next.take_deleted(&image)
+                        .into_iter()
+                        .flat_map(|(_, positions)| positions),
+                );
             }
         }
         if !failed.is_empty() {

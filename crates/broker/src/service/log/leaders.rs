@@ -252,6 +252,7 @@ impl Leaders {
             client_id: "".into(),
             address: None,
             port: 0,
+            next_fetches: None,
         };
         let queries = queries.into_iter().map(Ok).collect();
         Some(self.log.list_offsets(&this_broker, queries, max_wait, None).await)

@@ -4,6 +4,7 @@
 //! - [`session`]: keeps a reader's partitions between its fetches
 //! - [`plain`]: records outside a batch
 //! - `stale`: positions that readers bring from a deleted topic
+//! - [`next_fetches`]: the positions of readers that are between two fetches
 //! - `producer_ids`: allocates producer ids
 //! - [`leaders`]: queries local and remote partition leaders
 //! - [`succession`]: asks followers whether this broker still leads
@@ -13,6 +14,7 @@ pub mod delete_records;
 pub mod fetch;
 pub mod init_producer;
 pub mod leaders;
+pub mod next_fetches;
 pub mod offsets;
 pub mod plain;
 pub mod produce;
@@ -22,13 +24,15 @@ mod stale;
 pub mod succession;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
+use parking_lot::Mutex;
 use tidelog_cluster::image::{ClusterImage, TopicImage};
 use tidelog_fair::Resources;
 use tidelog_metadata::Metadata;
 use tidelog_types::{ErrorCode, PartitionIndex, Refusal, TopicIdPartition, TopicPartition, plural};
 
+use self::next_fetches::NextFetches;
 use self::producer_ids::ProducerIds;
 use self::succession::Succession;
 use crate::metrics::Metrics;
@@ -60,6 +64,7 @@ struct LogServiceInner {
     validator: Arc<BatchValidator>,
     transactions: TransactionCoordinators,
     metrics: Arc<Metrics>,
+    next_fetches: Mutex<Vec<Weak<NextFetches>>>,
 }
 
 /// A resolved partition for which the metadata names no leader other than this broker.
@@ -86,6 +91,7 @@ impl LogService {
             validator,
             transactions,
             metrics,
+            next_fetches: Mutex::default(),
         };
         Self {
             shared: Arc::new(shared),
