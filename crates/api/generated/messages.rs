@@ -2568,7 +2568,8 @@ pub struct Heartbeat {
     #[prost(uint32, tag = "1")]
     pub member_epoch: u32,
 }
-/// What an assignment took away is given up: processing ended, offsets committed.
+/// What an assignment took away is given up: processing ended, offsets committed. A member with a
+/// lease may send it for each partition as that becomes free, and gets new ones meanwhile.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Revoked {
     #[prost(uint32, tag = "1")]

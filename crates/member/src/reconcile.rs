@@ -6,9 +6,9 @@ use std::collections::BTreeSet;
 /// The steps from the owned partitions to the target assignment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Steps<P> {
-    /// Partitions to revoke first.
+    /// Partitions to revoke. Each moves on as soon as it is free.
     pub revoke: BTreeSet<P>,
-    /// Partitions to start reading afterwards.
+    /// Partitions to start reading.
     pub begin: BTreeSet<P>,
 }
 
@@ -48,20 +48,15 @@ impl<P: Ord + Clone> RevocationTracker<P> {
         self.last_assignment.clone_from(target);
     }
 
-    /// True if a Revoked message for the assignment `version` counts. It does not if the
-    /// coordinator expects none, or expects it only after a newer assignment.
-    pub fn is_due(&self, version: u64) -> bool {
-        self.version.is_some_and(|owed| version >= owed)
-    }
-
-    /// Records that the member has applied the assignment `version`. Returns true if Revoked must
-    /// be sent now.
-    pub fn reconciled(&mut self, version: u64) -> bool {
-        let waits = self.is_due(version);
-        if waits {
+    /// Records that the member has given up some of the partitions that the assignment `version`
+    /// took away, or with `is_whole` all. Returns true if Revoked must be sent now, which is not so
+    /// if the coordinator expects none, or expects it only after a newer assignment.
+    pub fn reconciled(&mut self, version: u64, is_whole: bool) -> bool {
+        let is_due = self.version.is_some_and(|owed| version >= owed);
+        if is_due && is_whole {
             self.version = None;
         }
-        waits
+        is_due
     }
 }
 
@@ -99,13 +94,14 @@ mod tests {
     fn revoked_is_due_from_newest_revoking_assignment() {
         let mut owed = RevocationTracker::at_join(set([0, 1]));
         owed.assigned(1, &set([0, 1, 2]));
-        assert!(!owed.reconciled(1), "nothing was taken away");
+        assert!(!owed.reconciled(1, true), "nothing was taken away");
         owed.assigned(2, &set([0, 2]));
         owed.assigned(3, &set([0]));
-        assert!(!owed.reconciled(2), "the coordinator waits for 3");
+        assert!(!owed.reconciled(2, true), "the coordinator waits for 3");
         owed.assigned(4, &set([0, 5]));
-        assert!(owed.reconciled(4));
-        assert!(!owed.reconciled(4), "it heard so already");
+        assert!(owed.reconciled(4, false));
+        assert!(owed.reconciled(4, true));
+        assert!(!owed.reconciled(4, true), "it heard so already");
     }
 
     #[test]
@@ -113,13 +109,13 @@ mod tests {
         let mut owed = RevocationTracker::at_join(set([]));
         owed.assigned(1, &set([7]));
         owed.assigned(2, &set([]));
-        assert!(owed.reconciled(2));
+        assert!(owed.reconciled(2, true));
     }
 
     #[test]
     fn revoked_is_due_for_partition_listed_in_join() {
         let mut owed = RevocationTracker::at_join(set([0, 1]));
         owed.assigned(1, &set([1]));
-        assert!(owed.reconciled(1));
+        assert!(owed.reconciled(1, true));
     }
 }

@@ -224,6 +224,25 @@ async fn hanging_handler_keeps_only_its_own_partition() -> Result<()> {
         Ok(())
     })
     .await?;
+    // They come back while the hanging ones are still leaving, and a later rebalance moves others.
+    let moved = second.assignment();
+    second.close(TIMEOUT).await?;
+    let finished = monitor.stats().finished;
+    for one in &moved {
+        let order = record("orders", "returns").partition(one.partition.0);
+        producer.send(order).await?;
+    }
+    wait::until("the partitions to return", TIMEOUT, async || {
+        ensure!(monitor.stats().finished == finished + moved.len() as u64);
+        Ok(())
+    })
+    .await?;
+    let later = [group(&client).build().await?, group(&client).build().await?];
+    wait::until("two partitions to move", TIMEOUT, async || {
+        ensure!(later.iter().map(|one| one.assignment().len()).sum::<usize>() >= 2);
+        Ok(())
+    })
+    .await?;
     running.abort();
     Ok(())
 }

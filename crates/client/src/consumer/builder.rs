@@ -247,7 +247,7 @@ impl GroupConsumerBuilder {
             handover_timeout: self.handover_timeout.min(self.max_poll_interval / 10 * 9),
             directives: directive_rx,
             commands,
-            closing: closed,
+            leaving: BTreeMap::new(),
             incarnation: shared.identity().incarnation,
         };
         let mut tasks = Tasks::new(&self.client, &shared);
@@ -257,7 +257,7 @@ impl GroupConsumerBuilder {
             drop(ends);
         });
         // It calls the application's hooks.
-        tasks.spawn_on(&crate::runtime::of_caller(), "reconciler", reconciler.run());
+        tasks.spawn_on(&crate::runtime::of_caller(), "reconciler", reconciler.run(closed));
         tasks.spawn(
             "fetcher",
             Fetcher::run(self.client.clone(), Arc::clone(&shared), Some(group)),

@@ -15,7 +15,8 @@ pub type HookFuture<'a> = Pin<Box<dyn Future<Output = ()> + Send + 'a>>;
 /// A consumer's hooks run one at a time on their own task. Meanwhile heartbeats continue, and
 /// records of unaffected partitions are still delivered. If a hook takes longer than
 /// `max_poll_interval` during a revocation, the coordinator removes the member. Every `assigned`
-/// partition is later either `revoked` or `lost`, exactly once.
+/// partition is later either `revoked` or `lost`, exactly once. Each is revoked as soon as it is
+/// free, so one rebalance may call `revoked` several times, and `assigned` before the last.
 ///
 /// ```no_run
 /// use tidelog_client::{Committer, RebalanceListener, TopicPartition};

@@ -212,4 +212,5 @@ impl Worker {
 
 /// The end of a message about a blocked record.
 pub(super) const BLOCKED: &str = "the records that must follow it wait until the handler is fixed and \
-                                  restarted; to go on without it, set `dead_letters` or `give_up`";
+                                  restarted; to go on without it, set `give_up`, or `dead_letters` unless \
+                                  you use `offsets_from`";

@@ -278,7 +278,7 @@ impl<'a> Draft<'a> {
     }
 
     /// Moves every member as far towards its target as is possible now. First, excess partitions
-    /// are revoked. Then members with nothing left to release get their free target partitions.
+    /// are revoked. Then members get their free target partitions.
     pub(super) fn reconcile(&mut self) {
         self.concerns_all = true;
         let members = self.member_ids();
@@ -333,19 +333,28 @@ impl<'a> Draft<'a> {
     /// epoch is raised to the group epoch. That fences commits from an earlier period in which the
     /// member owned a partition. A member's epoch never changes merely because other members
     /// changed.
+    ///
+    /// Only a member with a lease advances while it has partitions to release. Kafka's clients
+    /// expect their epoch to stay until then.
     fn advance(&mut self, member: &MemberId) {
         let (current, target) = (self.group.current(member), self.group.target(member));
-        if !current.revoking.is_empty() {
+        let uses_lease = self.group.member(member).is_some_and(|value| value.uses_lease);
+        if !current.revoking.is_empty() && !uses_lease {
             return;
         }
         let mine = |partition: &&TopicIdPartition| {
-            mutant::is_on(Mutant::AssignBeforeRevoked)
-                || self.group.owner(**partition).is_none_or(|owner| owner == member)
+            let is_free = mutant::is_on(Mutant::AssignBeforeRevoked)
+                || self.group.owner(**partition).is_none_or(|owner| owner == member);
+            is_free && !current.revoking.contains(partition)
         };
         let assigned: BTreeSet<TopicIdPartition> = target.iter().filter(mine).copied().collect();
-        let gave_up = !self.before(member).revoking.is_empty();
+        let before = self.before(member);
+        let gave_up = !before.revoking.is_subset(&current.revoking);
         if current.epoch != MemberEpoch::NONE && !gave_up && *current.assigned == assigned {
             return;
+        }
+        if gave_up && before.epoch == MemberEpoch::at(self.group.value().epoch) {
+            self.raise_epoch(false);
         }
         let keeps_epoch = mutant::is_on(Mutant::KeepEpochThoughTargetMoved);
         let epoch = if keeps_epoch && current.epoch != MemberEpoch::NONE {
@@ -358,7 +367,7 @@ impl<'a> Draft<'a> {
         } else {
             current.epoch
         };
-        let revoking = Partitions::default();
+        let revoking = Arc::clone(&current.revoking);
         let next = CurrentAssignment {
             epoch,
             previous_epoch,

@@ -63,6 +63,43 @@ fn granted(term: Duration) -> [Effect; 1] {
 }
 
 #[test]
+fn member_that_still_holds_a_partition_gets_others_and_new_epochs() {
+    let mut bench = group_of(leasing(1));
+    bench.set_topics(&[3]);
+    bench.join(2, join(2));
+    bench.join(3, join(3));
+    let current = |bench: &Bench| {
+        let group = bench.coordinator.latest().group(&group_id()).unwrap();
+        group.current(&member_id(1))
+    };
+    let first = current(&bench);
+    assert_eq!((first.assigned.len(), first.revoking.len()), (1, 2));
+    let mut owned: Vec<_> = first
+        .assigned
+        .iter()
+        .chain(first.revoking.first())
+        .copied()
+        .collect();
+    bench.revoked(1, 99, &owned);
+    let second = current(&bench);
+    assert!(second.epoch > first.epoch, "late commits for the freed one fail");
+    for stream in [2, 3].map(StreamId) {
+        let keep_instance = false;
+        bench.run(Command::Leave {
+            stream,
+            keep_instance,
+        });
+    }
+    bench.run_due();
+    let third = current(&bench);
+    assert_eq!((third.assigned.len(), third.revoking.len()), (2, 1));
+    owned.pop();
+    bench.revoked(1, 99, &owned);
+    assert_eq!(current(&bench).assigned.len(), 3);
+    assert!(current(&bench).epoch > third.epoch, "also for one that returns");
+}
+
+#[test]
 fn broken_connection_shortens_session() {
     let mut bench = group_of(leasing(1));
     bench.join(2, join(2));

@@ -58,6 +58,8 @@ pub(super) struct Member {
 #[derive(Debug)]
 struct Directive {
     at: Duration,
+    /// True while the member waits for handlers, having applied the rest.
+    is_applied: bool,
     version: AssignmentVersion,
     epoch: MemberEpoch,
     target: BTreeSet<TopicIdPartition>,
@@ -164,9 +166,8 @@ impl Member {
         }
         self.behave(context);
         self.run_handlers(context);
-        if self.hand_over(context) {
-            self.act(context);
-        }
+        let has_given_up = self.hand_over(context);
+        self.act(has_given_up, context);
         self.keep_stream(context);
         for id in self.partitions() {
             self.work(id, context);
@@ -389,6 +390,7 @@ impl Member {
                 };
                 self.directive = Some(Directive {
                     at: context.now + after,
+                    is_applied: false,
                     version,
                     epoch,
                     target: Arc::unwrap_or_clone(partitions),
@@ -413,19 +415,19 @@ impl Member {
     }
 
     /// Applies a due assignment: releases partitions, takes the new ones, then acknowledges.
-    fn act(&mut self, context: &mut Context) {
-        let is_due = |directive: &mut Directive| directive.at <= context.now;
-        let Some(directive) = self.directive.take_if(is_due) else {
+    fn act(&mut self, has_given_up: bool, context: &mut Context) {
+        let is_due = |due: &mut Directive| due.at <= context.now && (has_given_up || !due.is_applied);
+        let Some(mut directive) = self.directive.take_if(is_due) else {
             return;
         };
-        let Directive {
-            version,
-            epoch,
-            target,
-            ..
-        } = directive;
-        let steps = steps(&self.owned.keys().copied().collect(), &target);
-        self.give_up(&steps.revoke, context);
+        let (version, epoch) = (directive.version, directive.epoch);
+        let steps = steps(&self.owned.keys().copied().collect(), &directive.target);
+        if self.handlers.is_none() {
+            self.give_up(&steps.revoke, context);
+        }
+        let is_whole = self.owned.values().all(|owned| owned.handover.is_none());
+        directive.is_applied = true;
+        self.directive = (!is_whole).then_some(directive);
         let new = Vec::from_iter(steps.begin);
         if !new.is_empty() {
             context.record(EventKind::Assigned {
@@ -440,7 +442,7 @@ impl Member {
         }
         // Members without handlers confirm every assignment, as those in other languages do.
         if let Some(stream) = &mut self.stream
-            && (stream.revocations.reconciled(version.0) || self.handlers.is_none())
+            && (stream.revocations.reconciled(version.0, is_whole) || self.handlers.is_none())
         {
             let owned = self.owned.keys().copied().collect();
             let message = MemberMessage::Revoked { version, owned };

@@ -12,10 +12,10 @@
 //!    response for the session timeout, the session stops record delivery at once and joins again
 //!    as a new *incarnation* of the member. Each response renews the member's *lease*. Without a
 //!    lease, delivery pauses, but the member keeps its partitions and buffers.
-//! 2. The *reconciler* applies each assignment. It stops fetching the revoked partitions, runs the
-//!    application's hook, commits the marked records and drops those partitions. Only then does it
-//!    pass a `Command` to the session, which sends Revoked to the coordinator. Finally it starts
-//!    fetching the new partitions.
+//! 2. The *reconciler* applies each assignment. It starts fetching the new partitions, and stops
+//!    fetching the revoked ones. As each of those becomes free, it runs the application's hook,
+//!    commits the marked records and drops the partition. Only then does it pass a `Command` to the
+//!    session, which sends Revoked to the coordinator.
 
 mod reconciler;
 mod session;

@@ -1,12 +1,12 @@
 //! The reconciler task. It moves the member from its owned partitions to its target assignment, and
 //! runs the application's hooks.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use futures_util::{FutureExt as _, StreamExt as _};
 use tidelog_member::reconcile::steps;
 use tidelog_types::{ErrorCode, TopicPartition};
 use tokio::sync::{mpsc, oneshot, watch};
@@ -39,7 +39,9 @@ pub(crate) struct Reconciler {
     pub(crate) handover_timeout: Duration,
     pub(crate) directives: watch::Receiver<Directive>,
     pub(crate) commands: Commands,
-    pub(crate) closing: mpsc::Receiver<oneshot::Sender<Result<()>>>,
+    /// The revoked partitions that are still owned, with the time and the number of polls at which
+    /// each was stopped.
+    pub(crate) leaving: BTreeMap<SlotId, (Instant, u64)>,
     /// The member's incarnation at the time its current partitions were assigned. The incarnation
     /// increases each time the member is removed from the group.
     pub(crate) incarnation: u64,
@@ -49,67 +51,75 @@ pub(crate) struct Reconciler {
 
 impl Reconciler {
     /// Runs until the consumer is closed.
-    pub(crate) async fn run(mut self) {
-        let mut is_alive = true;
+    pub(crate) async fn run(mut self, mut closing: mpsc::Receiver<oneshot::Sender<Result<()>>>) {
+        let (mut directives, mut is_alive) = (self.directives.clone(), true);
+        let (mut has_freed, mut has_arrivals) = (false, false);
         loop {
             tokio::select! {
-                changed = self.directives.changed(), if is_alive => match changed {
-                    Ok(()) => self.follow().await,
-                    // The session task has ended, and has already logged the reason.
-                    Err(_) => is_alive = false,
-                },
-                Some(reply) = self.closing.recv() => {
+                // After an error, the session task has ended, and has already logged the reason.
+                changed = directives.changed(), if is_alive => is_alive = changed.is_ok(),
+                free = self.settle(has_arrivals), if !self.leaving.is_empty() => {
+                    has_freed |= !free.is_empty();
+                    self.hand_over(&free).await;
+                }
+                Some(reply) = closing.recv() => {
                     let _ = reply.send(self.leave().await);
                     return;
                 }
                 else => return,
             }
+            has_arrivals = self.follow(has_freed).await;
+            has_freed &= !self.leaving.is_empty();
         }
     }
 
-    async fn follow(&mut self) {
+    /// Takes the steps towards the latest assignment that need no waiting. Returns true if new
+    /// partitions wait a moment, so that `revoked` usually comes before `assigned`.
+    async fn follow(&mut self, has_freed: bool) -> bool {
         let directive = self.directives.borrow_and_update().clone();
         if directive.incarnation != self.incarnation {
             self.incarnation = directive.incarnation;
+            self.leaving.clear();
             self.lose().await;
         }
-        let Some(target) = directive.target else { return };
-        let steps = steps(
+        let Some(target) = directive.target else {
+            return false;
+        };
+        let mut steps = steps(
             &self.shared.with_slots(|slots| slots.owned(self.incarnation)),
             &target,
         );
-        let report = |is_whole| {
+        let (since, known) = ((Instant::now(), self.shared.polls().0), self.leaving.len());
+        for id in self.stop(&steps.revoke) {
+            self.leaving.entry(id).or_insert(since);
+        }
+        if has_freed || self.leaving.is_empty() {
             let _ = self.commands.send(Command::Reconciled {
                 stream: directive.stream,
                 version: directive.version,
-                is_whole,
+                is_whole: self.leaving.is_empty(),
             });
-        };
-        if !steps.revoke.is_empty() {
-            let mut held = self.stop(&steps.revoke);
-            let since = (Instant::now(), self.shared.polls().0);
-            while !held.is_empty() {
-                let free = self.settle(&held, since).await;
-                if self.shared.identity().incarnation != self.incarnation {
-                    // The next directive reports the partitions as lost.
-                    return;
-                }
-                self.hand_over(&free).await;
-                held = &held - &free;
-                if !held.is_empty() {
-                    report(false);
-                }
-            }
         }
-        report(true);
+        if self.leaving.len() > known {
+            return !steps.begin.is_empty();
+        }
+        // A partition of a topic that was created again waits until its namesake has left.
+        self.shared
+            .with_slots(|slots| steps.begin.retain(|new| slots.id(&new.partition).is_none()));
         if steps.begin.is_empty() {
             self.assigned.send_replace(self.incarnation);
         } else {
             self.begin(steps.begin).await;
         }
+        false
     }
 
-    async fn hand_over(&self, ids: &BTreeSet<SlotId>) {
+    async fn hand_over(&mut self, ids: &BTreeSet<SlotId>) {
+        if self.shared.identity().incarnation != self.incarnation {
+            // The next directive reports the partitions as lost.
+            return tokio::task::yield_now().await;
+        }
+        self.leaving.retain(|id, _| !ids.contains(id));
         if let Err(error) = self.revoke(ids).await {
             let error = match error.code() {
                 // The log line states the consequence itself.
@@ -135,39 +145,28 @@ impl Reconciler {
         })
     }
 
-    /// Waits until the application holds no record of some of these partitions, and returns those.
-    /// Returns all if the member ends or loses them. `since` has the time and the number of polls
-    /// at which they were stopped.
-    async fn settle(&self, ids: &BTreeSet<SlotId>, (began, polls): (Instant, u64)) -> BTreeSet<SlotId> {
-        let released = async {
-            let each = ids.iter().map(|id| self.until_released(*id, polls).map(|()| *id));
-            let mut each: FuturesUnordered<_> = each.collect();
-            let first = each.next().await;
-            let others = each.take_until(crate::runtime::sleep(GATHERING));
-            futures_util::stream::iter(first).chain(others).collect().await
-        };
-        let mut identities = self.shared.identities();
-        let is_over = async {
-            while identities.borrow_and_update().incarnation == self.incarnation && !self.shared.has_ended() {
-                let _ = identities.changed().await;
-            }
-        };
-        tokio::select! {
-            biased;
-            free = released => return free,
-            () = is_over => {}
-            () = crate::runtime::sleep(self.handover_timeout.saturating_sub(began.elapsed())) => {
-                let partitions: Vec<_> = self.names(ids).iter().map(ToString::to_string).collect();
-                tracing::warn!(
+    /// Waits until the application holds no record of some leaving partitions, or their time is up.
+    /// Returns those. With `has_arrivals`, it waits only briefly, and may return none.
+    async fn settle(&self, has_arrivals: bool) -> BTreeSet<SlotId> {
+        let free = async |(id, (since, polls)): (SlotId, (Instant, u64))| {
+            let left = self.handover_timeout.saturating_sub(since.elapsed());
+            tokio::select! {
+                biased;
+                () = self.until_released(id, polls) => {}
+                () = crate::runtime::sleep(left) => tracing::warn!(
                     group = %self.committer.group(),
-                    partitions = %partitions.join(", "),
+                    partition = self.names(&[id].into()).first().map(ToString::to_string),
                     "a rebalance has waited {:?} for a record that the application still holds, so the \
                      partition's next owner may process it at the same time; mark or drop each record",
                     self.handover_timeout
-                );
+                ),
             }
-        }
-        ids.clone()
+            id
+        };
+        let mut each: FuturesUnordered<_> = self.leaving.clone().into_iter().map(free).collect();
+        let first = if has_arrivals { None } else { each.next().await };
+        let others = each.take_until(crate::runtime::sleep(GATHERING));
+        futures_util::stream::iter(first).chain(others).collect().await
     }
 
     /// A record is held until its mark. Without that, it is held until it is dropped if other tasks

@@ -430,11 +430,8 @@ impl Session {
             } => {
                 // Revoked is not needed if the stream was reopened since, because the new Join
                 // already listed the owned partitions.
-                if number != self.stream || !stream.revocations.is_due(version) {
+                if number != self.stream || !stream.revocations.reconciled(version, is_whole) {
                     return ControlFlow::Continue(());
-                }
-                if is_whole {
-                    stream.revocations.reconciled(version);
                 }
                 let identity = self.shared.identity();
                 MemberMessage::Revoked {

@@ -169,6 +169,23 @@ async fn revocation_waits_for_record_in_progress() {
 }
 
 #[tokio::test]
+async fn held_partition_delays_no_other_on_a_new_stream() {
+    let mut cluster = cluster(3).await;
+    let (mut consumer, session) = cluster.member(&[0]).await;
+    let _busy = within(consumer.recv()).await.unwrap();
+    session.assign(2, 2, &[1]);
+    cluster.event("assigned t-1").await;
+    drop(session);
+    let mut resumed = cluster.session().await;
+    resumed.joined(2);
+    resumed.assign(1, 3, &[2]);
+    assert_eq!(resumed.revoked().await.1[0], ("t".to_owned(), 0));
+    cluster.event("revoked t-1").await;
+    cluster.event("assigned t-2").await;
+    assert!(!cluster.events().contains(&"revoked t-0".to_owned()));
+}
+
+#[tokio::test]
 async fn broken_stream_resumes_with_owned_partitions() {
     let mut cluster = cluster(2).await;
     let (mut consumer, session) = cluster.member(&[0, 1]).await;

@@ -208,10 +208,10 @@ impl Member {
     }
 
     /// Gives up each partition that a due assignment takes away, once its handlers have ended and
-    /// one commit was tried. Returns true if no partition waits for that.
+    /// one commit was tried. Returns true if it has given up any.
     pub(super) fn hand_over(&mut self, context: &mut Context) -> bool {
         let Some(handlers) = &mut self.handlers else {
-            return true;
+            return false;
         };
         let due = self.directive.as_ref().filter(|due| due.at <= context.now);
         let taken =
@@ -238,6 +238,6 @@ impl Member {
             self.commit(id, context);
         }
         self.give_up(&done, context);
-        self.owned.values().all(|owned| owned.handover.is_none())
+        !done.is_empty()
     }
 }
