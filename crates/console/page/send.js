@@ -16,12 +16,12 @@ export const send = (page, { name, topics: [topic], has_own_topic: hasOwnTopic }
   /** @type {(fields: Fields) => Promise<void>} */
   const submit = async (fields) => {
     const headers = parseHeaders(fields.headers.value);
-    const delayMs = 1000 * Number(fields.delay.value);
-    if (delayMs) headers.push({ key: 'tidelog.deliver-at', value: String(Date.now() + delayMs) });
+    const seconds = Number(fields.delay.value);
     const body = {
       ...typed('key', fields.key.value || null),
       ...typed('value', fields.value.value),
       headers,
+      ...(seconds && { delay: `${seconds}s` }),
     };
     const receipt = await call('POST', ['queues', name, 'messages'], { body });
     const find = place({ ...receipt, topic });

@@ -402,6 +402,8 @@ pub struct ReadBatches {
     /// Upper bound on the append time of the last batch, as [`LogStore::intervals`] reports it, in
     /// milliseconds since 1970. `None` if there are no batches.
     pub append_ms: Option<i64>,
+    /// An append time that is not after the first batch's, if one is known.
+    pub since_ms: Option<i64>,
 }
 
 /// An error from the log store. Its text does not name the partition, because a store knows no

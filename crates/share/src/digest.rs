@@ -30,7 +30,7 @@ pub struct Digest {
 #[derive(Debug)]
 struct Brief {
     offset: Offset,
-    timestamp_ms: i64,
+    append_ms: i64,
     size_bytes: u32,
     key: Option<u64>,
     headers: Range<u32>,
@@ -64,7 +64,7 @@ impl Digest {
     /// Adds the next record.
     pub fn add<'a>(
         &mut self,
-        (offset, timestamp_ms, size_bytes): (Offset, i64, u32),
+        (offset, append_ms, size_bytes): (Offset, i64, u32),
         key: Option<&[u8]>,
         headers: impl Iterator<Item = (&'a str, Option<&'a [u8]>)>,
     ) {
@@ -83,7 +83,7 @@ impl Digest {
         }
         self.records.push(Brief {
             offset,
-            timestamp_ms,
+            append_ms,
             size_bytes,
             key: key.map(hash),
             headers: first_header..self.headers.len() as u32,
@@ -135,7 +135,7 @@ impl Digest {
                 (&self.names[wide(name)], value)
             });
             runs.add(
-                (brief.offset, brief.timestamp_ms, brief.size_bytes),
+                (brief.offset, brief.append_ms, brief.size_bytes),
                 || brief.key,
                 headers,
             );

@@ -41,7 +41,7 @@ pub struct Scan {
     pub start: ScanStart,
     pub max_records: u32,
     pub max_runs: u32,
-    /// The queue's delay and time to live. Both count from a record's timestamp.
+    /// The queue's delay and time to live. Both count from a record's append.
     pub delay: Duration,
     pub time_to_live: Option<Duration>,
     pub filter: Arc<Filter>,
@@ -256,12 +256,12 @@ impl Runs {
         }
     }
 
-    /// Adds a record, unless it lies outside the scan or does not match. The size is that of its
-    /// value, and `key` returns the [`hash`] of its key. A malformed header counts as absent. Of
-    /// two headers with the same name, the last counts.
+    /// Adds a record, unless it lies outside the scan or does not match. The time is that of its
+    /// append, the size is that of its value, and `key` returns the [`hash`] of its key. A malformed
+    /// header counts as absent. Of two headers with the same name, the last counts.
     pub fn add<'a>(
         &mut self,
-        (offset, timestamp_ms, size_bytes): (Offset, i64, u32),
+        (offset, born_ms, size_bytes): (Offset, i64, u32),
         key: impl Fn() -> Option<u64>,
         headers: impl Iterator<Item = (&'a str, Option<&'a [u8]>)> + Clone,
     ) {
@@ -302,11 +302,6 @@ impl Runs {
             key: ranking.orders_by_key.then(key).flatten(),
             tenant: tenant.unwrap_or(0),
             size_bytes: if self.scan.weighs { size_bytes } else { 0 },
-        };
-        let born_ms = if timestamp_ms < 0 {
-            self.now_ms
-        } else {
-            timestamp_ms
         };
         let after = |age: Duration| born_ms.saturating_add(age.as_millis() as i64);
         let delayed_ms = (!self.scan.delay.is_zero()).then(|| after(self.scan.delay));

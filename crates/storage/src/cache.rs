@@ -129,9 +129,8 @@ impl TailCache {
         }
         let first = run.partition_point(|entry| entry.end <= from);
         let mut read = ReadBatches {
-            batches: Vec::new(),
             next: from,
-            append_ms: None,
+            ..ReadBatches::default()
         };
         let mut bytes = 0;
         for entry in run.range(first..).take_while(|entry| entry.base < until) {
@@ -142,6 +141,7 @@ impl TailCache {
             read.batches.push(entry.bytes.clone());
             read.next = entry.end;
             read.append_ms = Some(entry.append_ms);
+            read.since_ms.get_or_insert(entry.append_ms);
         }
         if read.batches.is_empty() { None } else { Some(read) }
     }

@@ -92,8 +92,8 @@ pub use ids::{
 pub use lag::{GroupLag, OldestRecord, RetentionRisk, TopicProgress};
 pub use limit_use::{LimitHolder, LimitUse};
 pub use log_state::{
-    EpochEntry, LogInterval, LogIntervals, LogTail, PartitionLog, ProducerState, RememberedBatch,
-    UNKNOWN_APPEND_MS,
+    AppendTimes, EpochEntry, LogInterval, LogIntervals, LogTail, PartitionLog, ProducerState,
+    RememberedBatch, UNKNOWN_APPEND_MS,
 };
 pub use message_id::{MESSAGE_ID_HEADER, ORIGINAL_MESSAGE_ID_HEADER, RecordOffset, message_id};
 pub use murmur2::{

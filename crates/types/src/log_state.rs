@@ -60,6 +60,34 @@ pub struct LogIntervals {
 /// 1970.
 pub const UNKNOWN_APPEND_MS: i64 = 253_402_214_400_000;
 
+/// The bounds on the append times of some batches, in milliseconds since 1970.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct AppendTimes {
+    pub since_ms: Option<i64>,
+    pub until_ms: Option<i64>,
+}
+
+impl AppendTimes {
+    /// Allows any time up to now.
+    pub const UNKNOWN: Self = Self {
+        since_ms: None,
+        until_ms: None,
+    };
+    /// A record may be on its way this long, or its producer's clock this far off.
+    const SLACK_MS: i64 = 2000;
+
+    /// Returns the time at which one of the records was appended. Its timestamp only chooses within
+    /// the bounds. One that lies outside says nothing, so the record gets the latest possible time.
+    pub fn of_record(self, timestamp_ms: i64, now_ms: i64) -> i64 {
+        let latest_ms = self.until_ms.map_or(now_ms, |until_ms| until_ms.min(now_ms));
+        let earliest_ms = self.since_ms.unwrap_or(0).min(latest_ms);
+        if timestamp_ms < (earliest_ms - Self::SLACK_MS).max(0) {
+            return latest_ms;
+        }
+        timestamp_ms.clamp(earliest_ms, latest_ms)
+    }
+}
+
 /// A run of adjacent batches in a log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LogInterval {
@@ -137,5 +165,22 @@ impl RememberedBatch {
     pub fn last_sequence(&self) -> Sequence {
         self.base_sequence
             .advanced_by(self.last_offset.distance_from(self.base_offset))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn timestamp_only_chooses_within_the_append_times() {
+        let times = AppendTimes {
+            since_ms: Some(50_000),
+            until_ms: Some(60_000),
+        };
+        let found = [55_000, 49_000, 10_000, -1, 900_000].map(|stamp_ms| times.of_record(stamp_ms, 70_000));
+        assert_eq!(found, [55_000, 50_000, 60_000, 60_000, 60_000]);
+        let found = [5, -1, 900_000].map(|stamp_ms| AppendTimes::UNKNOWN.of_record(stamp_ms, 70_000));
+        assert_eq!(found, [5, 70_000, 70_000]);
     }
 }

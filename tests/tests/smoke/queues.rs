@@ -407,10 +407,11 @@ async fn times(client: &Client) -> Result<()> {
     let (now, record) = (now_ms(), || Record::to("times").value("x"));
     for record in [
         record(),
-        record().timestamp_ms(now - 4 * HOUR_MS),
         record().expires_at_ms(now + 300),
+        record().timestamp_ms(now - 4 * HOUR_MS),
         record().deliver_at_ms(now + 1000),
-        record().timestamp_ms(now - HOUR_MS + 1000),
+        record().deliver_at_ms(now + 1000),
+        record().timestamp_ms(now + 4 * HOUR_MS),
     ] {
         queue.producer.send(record).await?;
     }
@@ -422,12 +423,14 @@ async fn times(client: &Client) -> Result<()> {
             .acknowledge(&due.receipt, Outcome::Release { delay, reason })
             .await?;
     }
-    queue.until_counts([0, 0, 3, 2]).await?;
-    let delayed = queue.inspect(0).await?;
-    ensure!(
-        delayed.state() == RecordState::Delayed && delayed.time_ms >= Some(now + HOUR_MS),
-        "{delayed:?}"
-    );
+    queue.until_counts([0, 0, 5, 1]).await?;
+    // The producer's clock does not count, whether it is right, behind or ahead.
+    for offset in [0, 2, 5] {
+        let delayed = queue.inspect(offset).await?;
+        let due_ms = delayed.time_ms.filter(|_| delayed.state() == RecordState::Delayed);
+        let expected = now + HOUR_MS..now_ms() + HOUR_MS + 1000;
+        ensure!(due_ms.is_some_and(|due_ms| expected.contains(&due_ms)), "{delayed:?}");
+    }
     assert_eq!(queue.inspect(1).await?.state(), RecordState::Dead);
     Ok(())
 }

@@ -255,6 +255,7 @@ fn filtered(mut found: ColdBatches, has_aborts: bool) -> ReadBatches {
         batches: found.batches,
         next: found.next,
         append_ms: found.append_ms,
+        since_ms: None,
     }
 }
 

@@ -11,7 +11,7 @@ use tidelog_fair::Party;
 use tidelog_log::ReadBatches;
 use tidelog_record::HEADER_BYTES;
 use tidelog_replica::ConsumerRead;
-use tidelog_types::{Isolation, LeaderEpoch, Offset, Refusal};
+use tidelog_types::{AppendTimes, Isolation, LeaderEpoch, Offset, Refusal};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::cold::DOWNLOAD_WAIT;
@@ -91,6 +91,7 @@ pub struct PartitionData {
     pub epoch_start: Offset,
     /// Offset for the next fetch.
     pub next_offset: Offset,
+    pub appended: AppendTimes,
 }
 
 impl PartitionData {
@@ -105,6 +106,7 @@ impl PartitionData {
             leader_epoch: read.leader_epoch,
             epoch_start: read.epoch_start,
             next_offset: read.from,
+            appended: AppendTimes::UNKNOWN,
         }
     }
 
@@ -469,6 +471,10 @@ impl Partition {
         let data = PartitionData {
             batches: found.batches,
             next_offset: found.next.max(read.from),
+            appended: AppendTimes {
+                since_ms: found.since_ms,
+                until_ms: found.append_ms,
+            },
             ..PartitionData::empty(read)
         };
         Ok((data, download))

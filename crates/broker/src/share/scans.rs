@@ -14,12 +14,12 @@ use tidelog_record::Record;
 use tidelog_share::digest::Digest;
 use tidelog_share::labels::hash;
 use tidelog_share::scan::{self, LeaderLog, Plan, Runs, Scan, ScanResult};
-use tidelog_types::{ErrorCode, Isolation, LeaderEpoch, Offset, Refusal};
+use tidelog_types::{AppendTimes, ErrorCode, Isolation, LeaderEpoch, Offset, Refusal};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::batches::{Extent, Opener, STEP_BYTES, Shelf, are_quick, open_each};
 use super::pace::{self, Pace};
-use crate::partition::Partition;
+use crate::partition::{Partition, PartitionData};
 
 /// Time after which the scan of an idle partition returns nothing. It ends the scans whose
 /// cancellation was lost.
@@ -132,11 +132,9 @@ impl Scans {
             if is_paced {
                 self.pace.charge(party, pace::KIB, kib(&data.batches));
             }
-            let (batches, until) = (data.batches, data.next_offset);
-            runs = self
-                .opener
-                .run(party, are_quick(&batches), move || describe(runs, batches, until))
-                .await?;
+            let (is_quick, now_ms) = (are_quick(&data.batches), self.opener.now_ms());
+            let describe = move || describe(runs, data, now_ms);
+            runs = self.opener.run(party, is_quick, describe).await?;
         }
         Ok(runs.finish(from))
     }
@@ -236,13 +234,13 @@ impl Scans {
             .await?;
         self.pace.charge(party, pace::KIB, kib(&data.batches));
         let (batches, until) = (data.batches, data.next_offset);
-        let is_quick = are_quick(&batches);
+        let (is_quick, times) = (are_quick(&batches), (data.appended, self.opener.now_ms()));
         let make = move || {
             let mut digest = Digest::new(from);
             let early_end = open_each(batches, |batch| {
                 for record in batch.records(from) {
                     let record = record?;
-                    digest.add(facts(&record), record.key.as_deref(), headers(&record));
+                    digest.add(facts(&record, times), record.key.as_deref(), headers(&record));
                 }
                 Ok(true)
             })?;
@@ -277,10 +275,11 @@ fn kib(batches: &[Bytes]) -> usize {
     batches.iter().map(Bytes::len).sum::<usize>() / 1024
 }
 
-/// Returns a record's offset, its timestamp, and the size of its value.
-fn facts(record: &Record) -> (Offset, i64, u32) {
+/// Returns a record's offset, its append time, and the size of its value.
+fn facts(record: &Record, (appended, now_ms): (AppendTimes, i64)) -> (Offset, i64, u32) {
     let size_bytes = record.value.as_ref().map_or(0, Bytes::len);
-    (record.offset, record.timestamp_ms, size_bytes as u32)
+    let append_ms = appended.of_record(record.timestamp_ms, now_ms);
+    (record.offset, append_ms, size_bytes as u32)
 }
 
 fn headers(record: &Record) -> impl Iterator<Item = (&str, Option<&[u8]>)> + Clone {
@@ -288,19 +287,19 @@ fn headers(record: &Record) -> impl Iterator<Item = (&str, Option<&[u8]>)> + Clo
     headers.filter_map(|header| Some((str::from_utf8(header.key).ok()?, header.value)))
 }
 
-fn describe(mut runs: Runs, batches: Vec<Bytes>, until: Offset) -> Result<Runs, Refusal> {
-    let early_end = open_each(batches, |batch| {
+fn describe(mut runs: Runs, data: PartitionData, now_ms: i64) -> Result<Runs, Refusal> {
+    let early_end = open_each(data.batches, |batch| {
         for record in batch.records(runs.next()) {
             let record = record?;
             let key = || record.key.as_deref().map(hash);
-            runs.add(facts(&record), key, headers(&record));
+            runs.add(facts(&record, (data.appended, now_ms)), key, headers(&record));
             if runs.is_full() {
                 return Ok(false);
             }
         }
         Ok(true)
     })?;
-    runs.skip_to(early_end.unwrap_or(until));
+    runs.skip_to(early_end.unwrap_or(data.next_offset));
     Ok(runs)
 }
 

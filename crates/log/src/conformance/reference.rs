@@ -593,6 +593,7 @@ impl RefLog {
             "{:?} for {appended:?}",
             read.append_ms
         );
+        assert!(read.since_ms <= read.append_ms, "{:?}", read.since_ms);
     }
 
     pub(crate) fn find(&self, timestamp_ms: i64) -> Option<Offset> {

@@ -349,9 +349,8 @@ impl LogStore for MemoryStore {
         let state = self.state.lock();
         state.check_holds(partition)?;
         let mut read = ReadBatches {
-            batches: Vec::new(),
             next: from.max(state.disk.readable_start(partition)),
-            append_ms: None,
+            ..ReadBatches::default()
         };
         let mut bytes = 0;
         for (batch, append_ms) in state.disk.read_dated(partition, from, until) {
@@ -362,6 +361,7 @@ impl LogStore for MemoryStore {
             read.batches.push(batch.bytes.clone());
             read.next = batch.info.end_offset();
             read.append_ms = Some(append_ms);
+            read.since_ms.get_or_insert(append_ms);
         }
         Ok(read)
     }

@@ -1,5 +1,5 @@
 //! Applies a changed delay or time to live to the records that are scanned already (W20). The list
-//! has neither their timestamps nor their headers, so their leader describes them again.
+//! has neither their append times nor their headers, so their leader describes them again.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -124,7 +124,7 @@ fn later_expiry(one_ms: Option<i64>, other_ms: Option<i64>) -> Option<i64> {
 
 fn retimed(old: &State, run: Run, shortens: bool, now: Now) -> State {
     let mut state = old.clone();
-    // A redrive has given a record more time than its timestamp does.
+    // A redrive has given a record more time than its append does.
     state.expires_at_ms = if shortens {
         run.expires_at_ms
     } else {

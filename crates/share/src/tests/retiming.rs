@@ -53,7 +53,7 @@ fn longer_ttl_saves_waiting_and_held_records() {
 }
 
 #[test]
-fn new_ttl_expires_each_record_by_its_timestamp() {
+fn new_ttl_expires_each_record_by_its_append() {
     let mut rig = queue(0, None);
     rig.timestamps = (0..5000)
         .map(|at| (at, rig.now.wall_ms - (5000 - at as i64) * 1000))

@@ -413,19 +413,24 @@ impl RocksStore {
         self.shared.engine.catch_up(is_needed)
     }
 
-    /// Adds the append time of the last batch to a result read from the disk.
+    /// Adds the append times to a result read from the disk.
     fn with_append_time(
         &self,
         partition: LocalPartition,
-        reader::ReadResult { mut read, last, .. }: reader::ReadResult,
+        reader::ReadResult {
+            mut read,
+            first,
+            last,
+            ..
+        }: reader::ReadResult,
     ) -> Result<ReadBatches, StoreError> {
-        if let Some(last) = last {
+        if let Some((first, last)) = first.zip(last) {
             // Read the newest append time before looking in the timestamp index. If the batch is
             // not in that index yet, this time is an upper bound on its append time.
             let newest_ms = self.shared.tails.get(partition)?.index().tail.append_ms;
             let db = &self.shared.engine.db;
-            let indexed = times::append_ms(db, partition, &last)?;
-            read.append_ms = Some(indexed.unwrap_or(newest_ms));
+            let (since_ms, until_ms) = times::append_times(db, partition, &first, &last)?;
+            (read.since_ms, read.append_ms) = (since_ms, Some(until_ms.unwrap_or(newest_ms)));
         }
         Ok(read)
     }
@@ -551,9 +556,8 @@ impl LogStore for RocksStore {
         let (from, until) = bounds.clamp(from, until);
         if from >= until {
             return Some(ReadBatches {
-                batches: Vec::new(),
                 next: from,
-                append_ms: None,
+                ..ReadBatches::default()
             });
         }
         let read = self.shared.cache.read(partition, from, until, max_bytes)?;

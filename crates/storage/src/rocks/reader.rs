@@ -15,7 +15,8 @@ use crate::batch_header::BatchHeader;
 /// The result of a read from the disk.
 pub(crate) struct ReadResult {
     pub(crate) read: ReadBatches,
-    /// The header of the last batch.
+    /// The headers of the first and the last batch.
+    pub(crate) first: Option<BatchHeader>,
     pub(crate) last: Option<BatchHeader>,
     /// True if the read stopped at its byte limit.
     pub(crate) is_full: bool,
@@ -36,6 +37,7 @@ pub(crate) fn read(
             next: from,
             ..ReadBatches::default()
         },
+        first: None,
         last: None,
         is_full: false,
     };
@@ -68,6 +70,7 @@ pub(crate) fn read(
         };
         found.read.next = batch.header.end_offset();
         found.read.batches.push(batch.bytes);
+        found.first.get_or_insert(batch.header);
         found.last = Some(batch.header);
     }
     if found.last.is_none() {

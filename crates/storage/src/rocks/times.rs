@@ -385,17 +385,29 @@ pub(crate) fn bytes_from(
     Ok(size_bytes)
 }
 
-/// Returns an upper bound on a batch's append time, taken from the interval that contains the
-/// batch. Returns `None` if the batch is not in any interval yet.
-pub(crate) fn append_ms(
+/// Returns a lower bound on the append time of `first`, and an upper bound on that of `last`. The
+/// latter is `None` if that batch is not in any interval yet.
+pub(crate) fn append_times(
     db: &Db,
     local: LocalPartition,
-    batch: &BatchHeader,
-) -> Result<Option<i64>, StoreError> {
+    first: &BatchHeader,
+    last: &BatchHeader,
+) -> Result<(Option<i64>, Option<i64>), StoreError> {
     let mut iterator = entries(db, local);
-    seek_from(&mut iterator, local, (batch.base_offset, batch.max_timestamp_ms))?;
-    let entry = Entry::at(&iterator, local)?;
-    Ok(entry.map(|entry| entry.append_ms.unwrap_or(UNKNOWN_APPEND_MS)))
+    seek_from(&mut iterator, local, (first.base_offset, first.max_timestamp_ms))?;
+    let mut closing = Entry::at(&iterator, local)?;
+    match closing {
+        Some(entry) if entry.base_offset == first.base_offset => {}
+        Some(_) => iterator.prev(),
+        None => iterator.seek_to_last(),
+    }
+    let since_ms = Entry::at(&iterator, local)?.and_then(|entry| entry.append_ms);
+    if closing.is_some_and(|entry| entry.base_offset < last.base_offset) {
+        seek_from(&mut iterator, local, (last.base_offset, last.max_timestamp_ms))?;
+        closing = Entry::at(&iterator, local)?;
+    }
+    let until_ms = closing.map(|entry| entry.append_ms.unwrap_or(UNKNOWN_APPEND_MS));
+    Ok((since_ms, until_ms))
 }
 
 /// Seeks to the first index entry that belongs to the batch at offset `base` or to a later batch.
