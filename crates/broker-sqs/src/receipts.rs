@@ -20,7 +20,7 @@ pub(crate) async fn delete(
     queue: &str,
     handles: Vec<Result<String, Error>>,
 ) -> Result<Results, Error> {
-    let verdicts = handles.into_iter().map(|handle| Ok((handle?, Outcome::Accept)));
+    let verdicts = handles.into_iter().map(|handle| Ok((handle?, Outcome::Delete)));
     acknowledge(call, queue, verdicts.collect()).await
 }
 
@@ -55,7 +55,7 @@ async fn acknowledge(
                 .ok()
                 .filter(|receipt| receipt.queue == queue.own.id);
             let receipt = receipt.ok_or_else(|| foreign(&handle, name))?;
-            sent.push((index, outcome == Outcome::Accept));
+            sent.push((index, outcome == Outcome::Delete));
             entries.push(Ok((receipt.queue, receipt.acknowledgement(outcome))));
             Ok(())
         }));
@@ -65,7 +65,7 @@ async fn acknowledge(
         .acknowledge(&call.caller, Some(queue.name()), entries);
     for (at, refusal) in failures.await.map_err(refused)? {
         let (index, is_deletion) = sent[at as usize];
-        // At AWS, a deletion with an old receipt succeeds without effect, except in a FIFO queue.
+        // At AWS, a deletion succeeds even if it has no effect, except in a FIFO queue.
         if !(is_deletion && !queue.is_fifo() && refusal.code == ErrorCode::InvalidRecordState) {
             results[index] = Err(refused(refusal));
         }

@@ -44,6 +44,11 @@ impl QueueImage {
         self.topics.iter().any(|own| own.id == topic)
     }
 
+    pub fn has_ttl_of_policy(&self) -> bool {
+        let governance = self.extras.governance.as_ref();
+        governance.is_some_and(|own| own.configs.contains_key(configs::TIME_TO_LIVE_MS))
+    }
+
     /// Returns the length beyond which the oldest records die.
     pub fn dropping_length(&self) -> Option<u64> {
         let settings = &self.settings;

@@ -187,6 +187,9 @@ pub struct Acknowledgement {
 pub enum Outcome {
     /// The record is done.
     Accept,
+    /// SQS's accept. Without order per key, the receipt may be that of any delivery, because two
+    /// slow workers would otherwise take the record from each other for ever.
+    Delete,
     /// The record is to be delivered again, after the delay or else the queue's back-off.
     Release {
         delay: Option<Duration>,

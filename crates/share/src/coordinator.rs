@@ -260,7 +260,7 @@ impl Coordinator {
             metadata_index: self.metadata.index,
             may_scan_ahead: self.metadata.feature_level >= level::FIFTH,
             is_level_six: self.metadata.feature_level >= level::SIXTH,
-            counts_releases: self.metadata.feature_level >= level::SEVENTH,
+            is_level_seven: self.metadata.feature_level >= level::SEVENTH,
         }
     }
 

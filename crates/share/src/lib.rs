@@ -35,7 +35,7 @@
 //! - W1: A scan counts only if it begins at `end`. `end` goes back only on an operator's request,
 //!   or if leader epochs show that the log diverged.
 //! - W2: A receipt is good until its record is given back or granted again, even after its lock has
-//!   ended. Accepting twice is a success.
+//!   ended. Accepting twice is a success. SQS also deletes with an older receipt.
 //! - W3: Locks belong to a session. One that ends late cannot release what its worker got since.
 //! - W4: A record is *suspect* if one of its deliveries ended without an outcome. Its last
 //!   repetition goes alone to a session that holds nothing else, so that a record that kills its
@@ -71,7 +71,8 @@
 //!   knows only its next few records, unless newer ones may overtake or push out those.
 //! - W20: After a change of the delay or the time to live, a queue scans its open records again.
 //!   None expires meanwhile. No delay gets longer, and one that ends within 15 minutes stays, as
-//!   in SQS, unless its record would expire first.
+//!   in SQS, unless its record would expire first. As at RabbitMQ, a policy shortens the life of
+//!   no record that waits, and a lower delivery limit leaves a released record one delivery.
 //! - W21: A maximum of bytes acts like a maximum length. It counts the records that were scanned
 //!   under it, exactly in a short list, and otherwise to within a thousandth of the maximum.
 //! - W22: Each dead record is tried at once. Refused ones then take turns in rounds, with a pause

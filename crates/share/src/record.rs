@@ -94,6 +94,16 @@ pub struct TimeRule {
     pub stale_from: Option<Offset>,
     /// True if one of those configs had a longer time to live.
     pub shortens: bool,
+    /// Set until the queue has scanned the records that waited when a policy shortened their life.
+    pub spared: Option<Spared>,
+}
+
+/// The records that were appended before a policy's time to live, and keep the one that they had.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Spared {
+    /// Milliseconds since 1970.
+    pub before_ms: i64,
+    pub time_to_live: Option<Duration>,
 }
 
 impl TimeRule {
@@ -104,6 +114,7 @@ impl TimeRule {
             known_at,
             stale_from: None,
             shortens: false,
+            spared: None,
         }
     }
 

@@ -18,6 +18,7 @@ use crate::arrivals::{MAX_MARKS, Mark};
 use crate::ids::Span;
 use crate::labels::{Labels, PRIORITY_HEADER, hash, significant};
 use crate::limits::{CREDIT_TERM, STEP_ENTRIES};
+use crate::record::Spared;
 
 /// The header with the time before which no worker gets the record, in milliseconds since 1970.
 pub const DELIVER_AT_HEADER: &str = "tidelog.deliver-at";
@@ -44,6 +45,7 @@ pub struct Scan {
     /// The queue's delay and time to live. Both count from a record's append.
     pub delay: Duration,
     pub time_to_live: Option<Duration>,
+    pub spared: Option<Spared>,
     pub filter: Arc<Filter>,
     /// The offset at which another filter takes over.
     pub until: Option<Offset>,
@@ -313,10 +315,9 @@ impl Runs {
             first: offset,
             since_ms: born_ms.max(past_ms.unwrap_or(0)).min(self.now_ms),
         });
-        let expires_at_ms = expires_at_ms
-            .into_iter()
-            .chain(self.scan.time_to_live.map(after))
-            .min();
+        let spared = self.scan.spared.filter(|spared| born_ms < spared.before_ms);
+        let time_to_live = spared.map_or(self.scan.time_to_live, |spared| spared.time_to_live);
+        let expires_at_ms = expires_at_ms.into_iter().chain(time_to_live.map(after)).min();
         self.push(Run {
             span: Span::of(offset),
             visible_at_ms: visible_at_ms.map_or(0, |at_ms| round_up(at_ms, ROUNDING_MS)),

@@ -32,8 +32,8 @@ pub(crate) struct Circumstances {
     pub(crate) may_scan_ahead: bool,
     /// True if every broker keeps a partition's timing (W20), and a dead record's duty (W23).
     pub(crate) is_level_six: bool,
-    /// True from feature level 7 on. Below it, every repeated record is suspect.
-    pub(crate) counts_releases: bool,
+    /// True if every broker keeps a record's releases (W4), and spared records (W20).
+    pub(crate) is_level_seven: bool,
 }
 
 impl Queue {

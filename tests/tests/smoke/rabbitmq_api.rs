@@ -181,3 +181,30 @@ async fn api_acts_with_the_rights_of_its_caller() -> Result<()> {
     ensure!(stderr(&export).contains("need the right describe-configs"));
     refused(&export, 1, &["the export lacks 2 items"])
 }
+
+#[tokio::test]
+async fn ttl_of_a_new_policy_spares_the_backlog() -> Result<()> {
+    let cluster = amqp::start(1, &amqp::API_LISTEN).await?;
+    let broker = &cluster.brokers()[0];
+    let api = Api::of_listener(broker, "rabbitmq_api")?;
+    let mut client = AmqpClient::open(&amqp::address(broker)?, None, Login::GUEST).await?;
+    change(&api, "PUT queues/%2F/mail", &json!({"durable": true}), 201)?;
+    for (ttl_ms, status, body) in [(3_600_000, 201, "first"), (100, 204, "second")] {
+        client.put("", "mail", body).await?;
+        let policy = json!({"pattern": "^mail$", "definition": {"message-ttl": ttl_ms}});
+        change(&api, "PUT policies/%2F/short", &policy, status)?;
+    }
+    let (tidelog, mut sent) = (Program::of(&cluster), 0);
+    wait::until("a new message to expire", READY, async || {
+        client.put("", "mail", "late").await?;
+        sent += 1;
+        let described = tidelog.ok(&["queue", "describe", "mail"])?;
+        ensure!(described.contains("expired"), "after {sent}: {described}");
+        Ok(())
+    })
+    .await?;
+    for body in ["first", "second"] {
+        assert_eq!(client.take("mail").await?.content.body, body);
+    }
+    Ok(())
+}

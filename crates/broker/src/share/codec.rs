@@ -12,7 +12,7 @@ use tidelog_proto::storage::v1 as stored;
 use tidelog_proto::storage::v1::share_key::Kind as Key;
 use tidelog_proto::storage::v1::share_value::Kind as Value;
 use tidelog_share::record::{
-    Bounds, Change, DeadCause, Disposition, Duty, Entry, FinishedEntry, State, TimeRule, Visibility,
+    Bounds, Change, DeadCause, Disposition, Duty, Entry, FinishedEntry, Spared, State, TimeRule, Visibility,
 };
 use tidelog_share::{Filters, Grant, Labels, Place, Record, SessionId};
 use tidelog_types::{LeaderEpoch, Offset, PartitionIndex, QueueId, TopicId, TopicIdPartition};
@@ -104,6 +104,7 @@ pub(crate) fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<Record>,
                 known_at: MetadataIndex(timing.known_at),
                 stale_from: timing.stale_from.map(Offset),
                 shortens: timing.shortens,
+                spared: timing.spared.map(spared_from),
             }),
         })),
         (Key::Open(last), Some(Value::Open(open))) => {
@@ -148,8 +149,23 @@ fn bounds_to(bounds: Bounds) -> Value {
             known_at: timing.known_at.0,
             stale_from: timing.stale_from.map(|offset| offset.0),
             shortens: timing.shortens,
+            spared: timing.spared.map(spared_to),
         }),
     })
+}
+
+pub(in crate::share) fn spared_to(spared: Spared) -> stored::ShareSpared {
+    stored::ShareSpared {
+        before_ms: spared.before_ms,
+        time_to_live_ms: spared.time_to_live.map(|time| time.as_millis() as u64),
+    }
+}
+
+pub(in crate::share) fn spared_from(spared: stored::ShareSpared) -> Spared {
+    Spared {
+        before_ms: spared.before_ms,
+        time_to_live: spared.time_to_live_ms.map(Duration::from_millis),
+    }
 }
 
 fn filters_to(filters: &Filters) -> Value {

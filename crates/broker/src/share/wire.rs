@@ -31,7 +31,7 @@ use tidelog_types::{
 
 use self::parts::{duration, ms, partition_from, partition_to, span};
 use super::calls::{Answer, Call, Content, Parcel, QueueRecord, Read, ReadResult, Reception, unexpected};
-use super::codec::{filter_from, filter_to, labels_from, labels_to};
+use super::codec::{filter_from, filter_to, labels_from, labels_to, spared_from, spared_to};
 
 pub(super) fn call_to(call: Call) -> WireCall {
     match call {
@@ -220,6 +220,7 @@ fn scan_to(scan: Scan) -> peer::ShareScan {
         max_runs: Some(scan.max_runs),
         delay_ms: ms(scan.delay),
         time_to_live_ms: scan.time_to_live.map(ms),
+        spared: scan.spared.map(spared_to),
         filter: Some(filter_to(&scan.filter, scan.until)),
         weighs: scan.weighs,
         is_lazy: scan.is_lazy,
@@ -252,6 +253,7 @@ fn scan_from(scan: peer::ShareScan) -> Option<Scan> {
         max_runs: scan.max_runs.unwrap_or(u32::MAX),
         delay: duration(scan.delay_ms),
         time_to_live: scan.time_to_live_ms.map(duration),
+        spared: scan.spared.map(spared_from),
         filter: filter_from(&filter)?,
         until: filter.until.map(Offset),
         ranking: Precedence {

@@ -67,7 +67,7 @@ fn complete(
     {
         let text = format!(
             "every record would expire before its delivery, because {TIME_TO_LIVE_MS}={} is not above \
-             {DELAY_MS}={}, and both count from the record's timestamp",
+             {DELAY_MS}={}, and both count from the record's append",
             time_to_live.as_millis(),
             settings.delay.as_millis()
         );

@@ -52,7 +52,8 @@ impl Builder<'_> {
         };
         let live = one.span.overlap(Span::new(bounds.start, Offset::MAX));
         let open = live.map_or_default(|live| self.list(one.partition).within(live));
-        let finishes = matches!(one.outcome, Outcome::Accept | Outcome::Missing);
+        let accepts = matches!(one.outcome, Outcome::Accept | Outcome::Delete);
+        let finishes = accepts || one.outcome == Outcome::Missing;
         if !finishes && open.iter().map(|(span, _)| span.count()).sum::<u64>() < one.span.count() {
             return Err(stale(one.span.first, "was already acknowledged or deleted"));
         }
@@ -63,7 +64,7 @@ impl Builder<'_> {
         );
         for (span, state) in open {
             // An accepted record would not come again after the older one that is being repeated.
-            let needs_order = renews || matches!(one.outcome, Outcome::Accept);
+            let needs_order = renews || accepts;
             if needs_order && !state.is_acquired(list.index().now) && list.is_overtaken(span, &state) {
                 // The worker now forgets it, so a resumption would take it for one it never saw.
                 if !renews && is_to_change(one, span, &state) == Ok(true) {
@@ -80,7 +81,7 @@ impl Builder<'_> {
                 changing.push((span, state));
             }
         }
-        let releases = self.context.at.counts_releases
+        let releases = self.context.at.is_level_seven
             && matches!(one.outcome, Outcome::Release { .. } | Outcome::Requeue);
         for (span, mut state) in changing {
             if let Some(session) = state.holder.filter(|_| !renews) {
@@ -120,7 +121,7 @@ impl Builder<'_> {
     ) {
         let now = self.context.at.now;
         match outcome {
-            Outcome::Accept => return self.finish(partition, span, &state, Exit::Accept),
+            Outcome::Accept | Outcome::Delete => return self.finish(partition, span, &state, Exit::Accept),
             Outcome::Missing => return self.finish(partition, span, &state, self.missing(partition)),
             Outcome::Release { delay, reason } => {
                 self.release(
@@ -272,6 +273,9 @@ impl Builder<'_> {
 /// Checks a receipt against the record's state (W2). Returns false for a repetition of an
 /// acknowledgement that has taken effect.
 fn is_to_change(one: &Acknowledgement, span: Span, state: &State) -> Result<bool, Refusal> {
+    if one.outcome == Outcome::Delete && state.deliveries > 0 && state.labels.key.is_none() {
+        return Ok(true);
+    }
     let is_own =
         state.grant == Some(one.grant) || (mutant::is_on(Mutant::ReceiptByCount) && state.deliveries == 1);
     if !is_own {

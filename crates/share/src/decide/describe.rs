@@ -194,6 +194,7 @@ pub(super) fn peek(context: &Context<'_>, peek: Peek) -> Result<PeekPage, Refusa
         records,
         next,
         unscanned: None,
+        spared: None,
     };
     for (seen, (span, state)) in entries.enumerate() {
         if seen == PEEK_ENTRIES {
@@ -218,5 +219,6 @@ pub(super) fn peek(context: &Context<'_>, peek: Peek) -> Result<PeekPage, Refusa
         records,
         next,
         unscanned: Some((Arc::clone(filter), until)),
+        spared: partition.timing().and_then(|timing| timing.spared),
     })
 }

@@ -12,7 +12,7 @@ use super::decision::{Builder, PartitionNote};
 use crate::ids::Span;
 use crate::limits::STEP_ENTRIES;
 use crate::partition::{Job, Partition};
-use crate::record::{Bounds, State, TimeRule, Visibility};
+use crate::record::{Bounds, Spared, State, TimeRule, Visibility};
 use crate::scan::{ROUNDING_MS, Run, Scan, ScanResult, ScanStart};
 
 /// The longest delay of SQS, whose messages keep the delay with which they were sent.
@@ -34,8 +34,21 @@ impl Builder<'_> {
         };
         let mut new = TimeRule::of(settings, self.context.at.metadata_index);
         if let Some(old) = bounds.timing {
-            let lifetime = |own: TimeRule| own.time_to_live.unwrap_or(Duration::MAX);
-            new.shortens = old.shortens || lifetime(new) < lifetime(old);
+            let lifetime = |own: Option<Duration>| own.unwrap_or(Duration::MAX);
+            let (at, image) = (self.context.at, self.context.queue.image.as_ref());
+            let is_by_policy = at.is_level_seven && image.is_some_and(|own| own.has_ttl_of_policy());
+            let longest = old.spared.map_or(old.time_to_live, |spared| spared.time_to_live);
+            new.shortens = old.shortens;
+            if lifetime(new.time_to_live) >= lifetime(old.time_to_live) {
+                new.spared = old.spared.filter(|_| lifetime(longest) > lifetime(new.time_to_live));
+            } else if is_by_policy {
+                new.spared = Some(Spared {
+                    before_ms: at.now.wall_ms,
+                    time_to_live: longest,
+                });
+            } else {
+                new.shortens = true;
+            }
             new.stale_from = Some(bounds.start);
             self.note_partition(id, PartitionNote::Scan(Job::default()));
         }

@@ -86,6 +86,7 @@ impl Builder<'_> {
             max_runs: runs.max(1) as u32,
             delay: timing.delay,
             time_to_live: timing.time_to_live,
+            spared: timing.spared,
             filter: Arc::clone(filter),
             until,
             ranking: settings.ranking.clone(),
@@ -222,6 +223,10 @@ impl Builder<'_> {
             start,
             end: found.next,
             leader_epoch: kept_epoch.or(Some(found.leader_epoch)),
+            timing: old.timing.map(|timing| TimeRule {
+                spared: timing.spared.filter(|_| found.next < found.high_watermark),
+                ..timing
+            }),
             ..old
         };
         if partition.bounds != Some(bounds) {

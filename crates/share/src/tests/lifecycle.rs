@@ -358,3 +358,33 @@ fn backoff_follows_the_end_of_a_lock_and_keeps_the_receipt() {
     assert!(rig.ack(&got, 0, Outcome::Accept));
     assert_eq!(rig.counts(), [0; 4]);
 }
+
+#[test]
+fn sqs_deletes_with_the_receipt_of_any_delivery() {
+    let mut rig = Rig::new(QueueSettings::default(), 1);
+    let first = rig.receive(1, 1);
+    rig.pass(LOCK);
+    let second = rig.receive(2, 1);
+    assert!(!rig.ack(&first, 0, Outcome::Accept));
+    assert!(rig.ack(&first, 0, Outcome::Delete));
+    assert_eq!(rig.counts(), [0; 4]);
+    assert!(rig.ack(&second, 0, Outcome::Delete));
+}
+
+#[test]
+fn lower_limit_leaves_a_released_record_one_delivery() {
+    let mut rig = Rig::new(QueueSettings::default(), 1);
+    for _ in 0..3 {
+        let got = rig.receive(1, 1);
+        assert!(rig.ack(&got, 0, RELEASE));
+    }
+    let settings = QueueSettings {
+        delivery_limit: Some(2),
+        ..QueueSettings::default()
+    };
+    rig.follow(metadata(12, Some(settings)));
+    let got = rig.receive(1, 1);
+    assert_eq!(got.records(), [(0, 4)]);
+    assert!(rig.ack(&got, 0, RELEASE));
+    assert_eq!(rig.counts(), [0, 0, 0, 1]);
+}

@@ -211,7 +211,7 @@ impl QueueService {
                 }
             }
             Outcome::Renew { lock } => check_lock(*lock)?,
-            Outcome::Accept | Outcome::Requeue | Outcome::Unused | Outcome::Unread | Outcome::Missing => {}
+            Outcome::Accept | Outcome::Delete | Outcome::Requeue | Outcome::Unused | Outcome::Unread | Outcome::Missing => {}
         }
         Ok(one)
     }

@@ -209,6 +209,7 @@ impl StreamReader {
             filter: Arc::default(),
             until: None,
             ranking: Precedence::default(),
+            spared: None,
             weighs: false,
             is_lazy: false,
             is_eager: false,

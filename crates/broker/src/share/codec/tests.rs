@@ -83,6 +83,7 @@ fn records() -> Vec<Record> {
             known_at: MetadataIndex(13),
             stale_from: Some(Offset(0)),
             shortens: true,
+            spared: None,
         })),
         open(State {
             dead: Some(DeadCause::Rejected),

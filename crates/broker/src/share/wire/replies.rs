@@ -16,7 +16,7 @@ use tidelog_types::{LeaderEpoch, Offset};
 use super::parts::{
     duration, ms, partition_from, partition_to, position_from, position_to, range_from, range_to,
 };
-use crate::share::codec::{cause_from, cause_to, disposition_from, disposition_to, filter_from, filter_to};
+use crate::share::codec::{cause_from, cause_to, disposition_from, disposition_to, filter_from, filter_to, spared_from, spared_to};
 
 pub(super) fn to(reply: Reply) -> Wire {
     match reply {
@@ -37,6 +37,7 @@ pub(super) fn to(reply: Reply) -> Wire {
             records: page.records.iter().map(record_to).collect(),
             next: page.next.0,
             unscanned: page.unscanned.map(|(filter, until)| filter_to(&filter, until)),
+            spared: page.spared.map(spared_to),
         }),
         Reply::Records(records) => Wire::Records(peer::ShareRecordReports {
             records: records.iter().map(record_to).collect(),
@@ -58,6 +59,7 @@ pub(super) fn from(reply: Wire) -> Option<Reply> {
         Wire::Peek(page) => Reply::Peek(PeekPage {
             records: page.records.into_iter().map(record_from).collect::<Option<_>>()?,
             next: Offset(page.next),
+            spared: page.spared.map(spared_from),
             unscanned: match page.unscanned {
                 Some(filter) => Some((filter_from(&filter)?, filter.until.map(Offset))),
                 None => None,

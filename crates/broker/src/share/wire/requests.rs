@@ -191,9 +191,9 @@ fn acquire_from(acquire: peer::ShareAcquire) -> Option<Acquire> {
 }
 
 fn acknowledgement_to(one: Acknowledgement) -> peer::ShareAcknowledgement {
-    let is_requeue = one.outcome == Outcome::Requeue;
+    let (is_requeue, is_deletion) = (one.outcome == Outcome::Requeue, one.outcome == Outcome::Delete);
     let (outcome, time, reason) = match one.outcome {
-        Outcome::Accept => (ShareOutcome::Accept, None, None),
+        Outcome::Accept | Outcome::Delete => (ShareOutcome::Accept, None, None),
         Outcome::Release { delay, reason } => (ShareOutcome::Release, delay, reason),
         Outcome::Requeue => (ShareOutcome::Release, Some(Duration::ZERO), None),
         Outcome::Reject { reason } => (ShareOutcome::Reject, None, reason),
@@ -208,6 +208,7 @@ fn acknowledgement_to(one: Acknowledgement) -> peer::ShareAcknowledgement {
         epoch: one.epoch.0,
         outcome: outcome.into(),
         is_requeue,
+        is_deletion,
         duration_ms: time.map(ms),
         reason: reason.as_deref().map(Into::into),
     }
@@ -224,6 +225,7 @@ fn acknowledgement_from(one: peer::ShareAcknowledgement) -> Option<Acknowledgeme
         epoch: LeaderEpoch(one.epoch),
         outcome: match kind {
             ShareOutcome::Unspecified => return None,
+            ShareOutcome::Accept if one.is_deletion => Outcome::Delete,
             ShareOutcome::Accept => Outcome::Accept,
             ShareOutcome::Release if one.is_requeue => Outcome::Requeue,
             ShareOutcome::Release => Outcome::Release { delay: time, reason },

@@ -75,6 +75,7 @@ fn requests() -> Vec<Request> {
         Outcome::Renew { lock: None },
         Outcome::Unused,
         Outcome::Unread,
+        Outcome::Delete,
         Outcome::Missing,
     ];
     let acknowledgement = |outcome| Acknowledgement {
@@ -147,6 +148,10 @@ fn calls_round_trip() {
             time_to_live: Some(2 * SECOND),
             filter: Filter::parse("a.*,#", "b=c").unwrap().into(),
             until: Some(Offset(0)),
+            spared: Some(tidelog_share::record::Spared {
+                before_ms: 7,
+                time_to_live: Some(SECOND),
+            }),
             weighs: true,
             ranking: Precedence {
                 orders_by_key: true,
@@ -302,6 +307,7 @@ fn replies() -> Vec<Reply> {
         Reply::Peek(PeekPage {
             records: vec![record(Phase::Acquired)],
             next: Offset(2),
+            spared: None,
             unscanned: Some((Filter::parse("a.*", "b=c").unwrap().into(), Some(Offset(3)))),
         }),
         Reply::History(vec![period]),

@@ -48,6 +48,7 @@ impl Process {
             filter: std::sync::Arc::default(),
             until: None,
             ranking: queue.settings.ranking.clone(),
+            spared: None,
             weighs: false,
             is_lazy: false,
             is_eager: false,
