@@ -148,4 +148,7 @@ await sees(resumed, 'the needle', 240_000);
 const laptop = background('console --port 0', ['ignore', 'pipe', 'ignore']);
 const [address] = await once(createInterface({ input: laptop.stdout }), 'line');
 await sees(await open(`${address}#/topics/orders/0/0`), '"number": 0,');
+for (const path of ['/ui/', '/api/v1/topics/orders', '/0/api/v1/topics/orders']) {
+  assert.equal((await fetch(new URL(path, address))).status, 403, 'other users lack the key');
+}
 await finish();

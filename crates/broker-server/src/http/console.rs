@@ -60,13 +60,15 @@ fn with_console(routes: Router, console: Router) -> Router {
         .route("/api/{*call}", forward())
 }
 
-/// Serves a console without a broker, to callers that name this host.
-pub async fn serve_alone(socket: TcpListener, console: Router) -> io::Result<()> {
-    axum::serve(
-        socket,
-        guard::guarding(with_console(Router::new(), console), Hosts::default()),
-    )
-    .await
+/// Serves a console without a broker, to callers that name this host. All its paths begin with the
+/// secret `key`, because it acts with the login of whoever has started it.
+pub async fn serve_alone(socket: TcpListener, console: Router, key: &str) -> io::Result<()> {
+    let console = guard::guarding(with_console(Router::new(), console), Hosts::default());
+    let refusal = "open the whole address that `tidelog console` has printed; it is new at each start\n";
+    let routes = Router::new()
+        .nest_service(&format!("/{key}/"), console)
+        .fallback(async move || (StatusCode::FORBIDDEN, refusal));
+    axum::serve(socket, routes).await
 }
 
 async fn admit(State(progress): State<Arc<StartProgress>>, request: Request, next: Next) -> Response {

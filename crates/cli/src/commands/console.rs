@@ -44,13 +44,11 @@ pub(crate) fn run(flags: &Flags) -> Result<()> {
             is_read_only: flags.read_only,
             allowed_hosts: Vec::new(),
         });
-        crate::report!(
-            "open this address in a browser; until you press Ctrl-C, every user of this host can use it \
-             with your permissions"
-        );
-        output::line(&format!("http://{}/ui/", socket.local_addr()?))?;
+        crate::report!("open this address in a browser, and keep it secret: it grants your permissions");
+        let key = uuid::Uuid::new_v4().simple().to_string();
+        output::line(&format!("http://{}/{key}/ui/", socket.local_addr()?))?;
         let served = signalled
-            .run_until_cancelled(http::serve_alone(socket, routes.console))
+            .run_until_cancelled(http::serve_alone(socket, routes.console, &key))
             .await;
         Ok(served.transpose().map(drop)?)
     })
