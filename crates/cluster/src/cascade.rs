@@ -17,7 +17,7 @@ use crate::change::Change;
 use crate::image::{ClusterImage, MetadataIndex, TopicImage};
 use crate::level::SIXTH;
 use crate::own_topic;
-use crate::purge::purged;
+use crate::purge::{Purge, purged};
 use crate::queue::{QueueEnd, QueueImage};
 use crate::route::delay_queue;
 use crate::routing::{Binding, ConsumerId, Destination, Entry, ExchangeName, Key, MemoryQueueId, Stamp};
@@ -117,7 +117,7 @@ impl Draft {
         let topic = own_topic::temporary(&self.image, queue).map(|topic| topic.id);
         self.extend(vec![Change::QueueDeleted(queue.id)]);
         if let Some(topic) = topic {
-            self.extend(purged(&self.image, self.image.index, &[topic]));
+            self.extend(purged(&self.image, self.image.index, &[topic], Purge::AtOnce));
         }
         let is_holding = queue.settings.holds_retention && self.image.feature_level >= SIXTH;
         let own = queue.extras.own_topic.filter(|_| is_holding);

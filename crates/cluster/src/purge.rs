@@ -5,6 +5,7 @@ use tidelog_types::TopicId;
 use crate::change::Change;
 use crate::ids::FeatureLevel;
 use crate::image::{ClusterImage, MetadataIndex};
+use crate::level::SEVENTH;
 use crate::{first_epoch, rounds};
 
 /// Maximum length of the purged list. Beyond this length the oldest entries are dropped. A broker
@@ -12,8 +13,16 @@ use crate::{first_epoch, rounds};
 /// reports them.
 pub(crate) const MAX_PURGED: usize = 100_000;
 
+/// The reason for a purge.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Purge {
+    AtOnce,
+    /// Nobody has asked for more than a deletion, so restore points keep the topic.
+    AfterDelay,
+}
+
 /// Returns the changes that purge `topics` and make room for them in the purged list.
-pub(crate) fn purged(image: &ClusterImage, index: MetadataIndex, topics: &[TopicId]) -> Vec<Change> {
+pub(crate) fn purged(image: &ClusterImage, index: MetadataIndex, topics: &[TopicId], why: Purge) -> Vec<Change> {
     if image.feature_level == FeatureLevel::FIRST {
         // Brokers that support only feature level 1 do not know about the purged list.
         return topics.iter().copied().map(Change::TopicGone).collect();
@@ -30,7 +39,8 @@ pub(crate) fn purged(image: &ClusterImage, index: MetadataIndex, topics: &[Topic
             erases: topic.is_none_or(|topic| topic.configs.erases_on_delete()),
         }
     });
-    let counted = rounds::after_purge(image, topics);
+    let spares_history = why == Purge::AfterDelay && image.feature_level >= SEVENTH;
+    let counted = rounds::after_purge(image, topics, spares_history);
     let changes = forgotten.into_iter().chain(purged).chain(counted);
     changes.chain(first_epoch::after_purge(image, topics)).collect()
 }

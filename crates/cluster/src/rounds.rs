@@ -120,7 +120,7 @@ fn take_step(image: &ClusterImage, bucket: &mut BucketImage, step: &RoundStep) -
 }
 
 /// Notes a purge of `topics`, and counts the partitions that it must erase from the bucket.
-pub(crate) fn after_purge(image: &ClusterImage, topics: &[TopicId]) -> Option<Change> {
+pub(crate) fn after_purge(image: &ClusterImage, topics: &[TopicId], spares_history: bool) -> Option<Change> {
     if !image.bucket.is_active() {
         return None;
     }
@@ -129,7 +129,7 @@ pub(crate) fn after_purge(image: &ClusterImage, topics: &[TopicId]) -> Option<Ch
         .filter_map(|id| image.topic(*id).or_else(|| image.deleted_topic(*id)));
     let mut bucket = BucketImage::clone(&image.bucket);
     for topic in known {
-        if topic.configs.erases_on_delete() {
+        if topic.configs.erases_on_delete() && !spares_history {
             bucket.purged_partitions += topic.partitions.len() as u64;
         } else if image.feature_level >= SIXTH {
             bucket.spared_topics.push(topic.id);

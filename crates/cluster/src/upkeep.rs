@@ -254,7 +254,7 @@ impl Upkeep {
         if let Some(through) = removed_everywhere(image, input.purge_progress) {
             return Some(Command::ForgetPurged { through });
         }
-        // A purge would erase the topic from all restore points, also from those in which it lives.
+        // After a restore, an operator may still want a topic whose time has run out meanwhile.
         let Some(wall_ms) = wall_ms.filter(|_| !image.bucket.retention_rests) else {
             self.purge_at = Some(now + PURGE_CHECK_INTERVAL);
             return None;

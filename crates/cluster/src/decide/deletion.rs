@@ -21,7 +21,7 @@ use crate::first_epoch;
 use crate::image::{ClusterImage, Deletion, MetadataIndex, TopicImage};
 use crate::level;
 use crate::outcome::CommandOutput;
-use crate::purge::purged;
+use crate::purge::{Purge, purged};
 
 /// Maximum number of topics that one command purges.
 pub(crate) const MAX_PURGED_AT_ONCE: usize = 1_000;
@@ -30,7 +30,7 @@ pub(crate) const MAX_PURGED_AT_ONCE: usize = 1_000;
 pub(super) fn delete(image: &ClusterImage, index: MetadataIndex, delete: DeleteTopic) -> Decision {
     if let Some(known) = image.deleted_topic(delete.topic_id) {
         if delete.at_once {
-            return Ok((purged(image, index, &[known.id]), deleted(None)));
+            return Ok((purged(image, index, &[known.id], Purge::AtOnce), deleted(None)));
         }
         // A retry of the same proposal, whose response was lost.
         return Ok((Vec::new(), deleted(known.deletion)));
@@ -38,7 +38,7 @@ pub(super) fn delete(image: &ClusterImage, index: MetadataIndex, delete: DeleteT
     let topic = user_topic(image, delete.topic_id, "be deleted")?;
     let delay_ms = i64::from(topic.configs.delete_delay_ms());
     if delete.at_once || delay_ms == 0 {
-        return Ok((purged(image, index, &[topic.id]), deleted(None)));
+        return Ok((purged(image, index, &[topic.id], Purge::AtOnce), deleted(None)));
     }
     let deletion = Deletion {
         deleted_ms: delete.now_ms,
@@ -162,7 +162,7 @@ pub(super) fn purge(
     topics.truncate(MAX_PURGED_AT_ONCE);
     let count = topics.len() as u32;
     (
-        purged(image, index, &topics),
+        purged(image, index, &topics, Purge::AfterDelay),
         CommandOutput::TopicsPurged { count },
     )
 }
