@@ -80,6 +80,7 @@ pub mod lineage;
 pub mod maps;
 pub mod mirror;
 pub mod moves;
+pub mod namesakes;
 mod new_topic;
 pub mod outcome;
 pub mod own_topic;

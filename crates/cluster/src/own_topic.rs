@@ -55,7 +55,7 @@ pub const DECLARED_RETENTION_MS: i64 = 24 * 60 * 60 * 1000;
 /// The default `MessageRetentionPeriod` of SQS.
 const SQS_RETENTION_MS: i64 = 4 * DECLARED_RETENTION_MS;
 /// A note of every queue that SQS's CreateQueue has made.
-const SQS_NOTE: &str = "sqs.CreatedTimestamp";
+pub(crate) const SQS_NOTE: &str = "sqs.CreatedTimestamp";
 
 /// True if a topic was created with its queue, and no user has asked it to keep finished messages.
 pub fn keeps_by_default(image: &ClusterImage, topic: &TopicImage) -> bool {

@@ -6,7 +6,7 @@ use crate::change::Change;
 use crate::ids::FeatureLevel;
 use crate::image::{ClusterImage, MetadataIndex};
 use crate::level::SEVENTH;
-use crate::{first_epoch, rounds};
+use crate::{first_epoch, namesakes, rounds};
 
 /// Maximum length of the purged list. Beyond this length the oldest entries are dropped. A broker
 /// that was down for so long that it missed those entries keeps its replicas of those topics and
@@ -42,5 +42,6 @@ pub(crate) fn purged(image: &ClusterImage, index: MetadataIndex, topics: &[Topic
     let spares_history = why == Purge::AfterDelay && image.feature_level >= SEVENTH;
     let counted = rounds::after_purge(image, topics, spares_history);
     let changes = forgotten.into_iter().chain(purged).chain(counted);
+    let changes = changes.chain(namesakes::after_purge(image, topics));
     changes.chain(first_epoch::after_purge(image, topics)).collect()
 }

@@ -257,9 +257,9 @@ impl fmt::Display for Hindrance {
             }
             Self::TopicLost => write!(
                 f,
-                "one of the queue's topics was deleted permanently; delete the queue and create it again, \
-                 even if the topic has been re-created. Without --from beginning, it then skips all records that wait, \
-                 also those in a re-created topic. Its bindings and SNS subscriptions end with it, so make those again too"
+                "one of the queue's topics was deleted permanently; create that topic again, and the queue \
+                 reads it from its start. If this stays, as for a queue of AMQP or SQS, delete the queue and \
+                 create it again, with its bindings"
             ),
             Self::SilentLeader(partition) => write!(f, "the leader of {partition} did not answer; {advice}"),
             Self::OpenTransaction => write!(

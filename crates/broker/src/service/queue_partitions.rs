@@ -9,10 +9,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use tidelog_cluster::holdings::Holdings;
 use tidelog_cluster::image::{ClusterImage, TopicImage};
 use tidelog_cluster::level::FIFTH;
+use tidelog_cluster::namesakes;
 use tidelog_cluster::queue::QueueImage;
 use tidelog_fair::{Lease, Limit, Pool, Reading, Resources};
 use tidelog_metadata::Metadata;
-use tidelog_types::{ErrorCode, Refusal, UserName};
+use tidelog_types::{ErrorCode, Refusal, TopicName, UserName};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
@@ -90,17 +91,28 @@ impl QueuePartitions {
         total: usize,
     ) -> Result<(), Refusal> {
         let (image, added) = (self.image(), total.saturating_sub(topic.partitions.len()));
-        let widths = image.queues_of(topic.id).map(|queue| width(&image, queue));
+        self.check_gain(caller, (&topic.name, added), image.queues_of(topic.id))
+    }
+
+    /// Like [`Self::check_growth`], for a new topic that the queues of a deleted one will read.
+    pub(super) fn check_namesake(&self, caller: &Caller, name: &TopicName, total: usize) -> Result<(), Refusal> {
+        let image = self.image();
+        self.check_gain(caller, (name, total), namesakes::waiting_for(&image, name))
+    }
+
+    fn check_gain<'a>(
+        &self,
+        caller: &Caller,
+        (topic, added): (&TopicName, usize),
+        queues: impl Iterator<Item = &'a Arc<QueueImage>>,
+    ) -> Result<(), Refusal> {
+        let image = self.image();
+        let widths = queues.map(|queue| width(&image, queue));
         let more = widths
             .map(|before| counted(before + added) - counted(before))
             .sum();
         let checked = self.check(caller.as_owner().as_ref().map(|owner| &owner.user), more);
-        checked.map_err(|full| {
-            full.context(format!(
-                "the queues of topic {} need {more} more partitions",
-                topic.name
-            ))
-        })
+        checked.map_err(|full| full.context(format!("the queues of topic {topic} need {more} more partitions")))
     }
 
     fn check(&self, user: Option<&UserName>, more: usize) -> Result<(), Refusal> {

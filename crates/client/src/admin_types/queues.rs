@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use tidelog_types::setting::queue::DEAD_LETTER_TOPIC;
 
-/// A queue to create. It gets the records that are produced from then on, unless
-/// `share.auto.offset.reset` is set.
+/// A queue to create. If its topics have records already, `share.auto.offset.reset` must say
+/// whether it gets them: `earliest` or `latest`.
 ///
 /// ```
 /// use tidelog_client::NewQueue;

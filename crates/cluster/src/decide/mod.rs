@@ -88,7 +88,7 @@ fn decide_command(image: &ClusterImage, index: MetadataIndex, command: &Command)
         Command::MarkBroker(mark) => brokers::mark(image, *mark),
         Command::MarkSick(mark) => brokers::mark_sick(image, *mark),
         Command::ReportWrites(report) => brokers::report_writes(image, *report),
-        Command::CreateTopic(create) => topics::create(image, create),
+        Command::CreateTopic(create) => topics::create_for_queues(image, create),
         Command::DeleteTopic(delete) => deletion::delete(image, index, *delete),
         Command::RestoreTopic(restore) => deletion::restore(image, restore),
         Command::PurgeTopics(purge) => Ok(deletion::purge(image, index, purge)),

@@ -108,7 +108,7 @@ fn create_own_topic(
     let decision = if queue.declaration().is_some() || queue.holds_delays() {
         topics::create_despite_absence(image, &for_user)
     } else {
-        topics::create(image, &for_user)
+        topics::create_for_queues(image, &for_user)
     };
     match decision? {
         (changes, CommandOutput::TopicCreated { partitions, .. }) if !changes.is_empty() => {

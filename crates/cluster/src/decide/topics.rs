@@ -111,6 +111,15 @@ pub(super) fn create(image: &ClusterImage, create: &CreateTopic) -> Decision {
     Ok((changes, created(create, partitions, replication_factor as usize)))
 }
 
+/// Like [`create`], and the queues of a deleted topic of this name read the new one.
+pub(super) fn create_for_queues(image: &ClusterImage, topic: &CreateTopic) -> Decision {
+    let (mut changes, output) = create(image, topic)?;
+    if !changes.is_empty() {
+        changes.extend(crate::namesakes::after_creation(image, &topic.name, topic.topic_id));
+    }
+    Ok((changes, output))
+}
+
 /// Like [`create`], but a minority of the replicas may be on brokers that are down. They begin
 /// outside the ISR, and catch up when their brokers return.
 pub(super) fn create_despite_absence(image: &ClusterImage, topic: &CreateTopic) -> Decision {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use tidelog_types::{GroupId, LeaderEpoch, TopicId, UserName};
+use tidelog_types::{GroupId, LeaderEpoch, TopicId, TopicName, UserName};
 
 use crate::ids::MetadataIndex;
 use crate::routing::{Governance, QueueDeclaration};
@@ -61,6 +61,8 @@ pub struct QueueExtras {
     /// The index of that declaration, or 0.
     pub declared_at: MetadataIndex,
     pub ending: Option<QueueEnd>,
+    /// The names of the queue's purged topics, the latest last. See [`crate::namesakes`].
+    pub lost_topics: Vec<TopicName>,
     /// Set while policies apply to a declared queue.
     pub governance: Option<Arc<Governance>>,
 }

@@ -40,6 +40,7 @@ pub(super) fn image_to(queue: &QueueImage) -> pb::QueueRecord {
         declaration: queue.declaration().map(declaration_to),
         declared_at: queue.extras.declared_at.0,
         policies: policies.map(policy_to).collect(),
+        lost_topics: queue.extras.lost_topics.iter().map(ToString::to_string).collect(),
         ending: queue.extras.ending.map(|one| pb::QueueEndingRecord {
             since: one.since.0,
             topic_deleted_ms: one.topic_deleted_ms,
@@ -55,6 +56,7 @@ pub(super) fn image_from(queue: pb::QueueRecord) -> Result<QueueImage, DecodeErr
         })
     });
     let own_topic = Some(&queue.own_topic_id).filter(|id| !id.is_empty());
+    let lost_topics: Result<_, _> = queue.lost_topics.iter().map(|name| name.parse()).collect();
     let extras = QueueExtras {
         own_topic: own_topic.map(|id| uuid!(TopicId, id, "topic id")).transpose()?,
         notes: queue.notes,
@@ -64,6 +66,7 @@ pub(super) fn image_from(queue: pb::QueueRecord) -> Result<QueueImage, DecodeErr
         declaration: queue.declaration.map(declaration_from).transpose()?,
         declared_at: MetadataIndex(queue.declared_at),
         governance: None,
+        lost_topics: lost_topics.map_err(|_| DecodeError::Field("topic name"))?,
         ending: queue.ending.map(|one| QueueEnd {
             since: MetadataIndex(one.since),
             topic_deleted_ms: one.topic_deleted_ms,
@@ -347,6 +350,7 @@ mod tests {
                 moves: vec![task.clone()],
                 owner: Some(owner("::1")),
                 creator: "bob".parse().ok(),
+                lost_topics: vec!["orders".parse().unwrap()],
                 ending: Some(QueueEnd {
                     since: MetadataIndex(7),
                     topic_deleted_ms: Some(0),

@@ -198,6 +198,7 @@ impl QueueService {
         };
         let _starting = partitions.admit(caller, (creator, 0), added, deadline).await?;
         start_at_letters(&image, &topics, &mut new.configs);
+        self.demand_start(&name, added, &mut new.configs).await?;
         let command = CreateQueue {
             queue_id: id,
             name: name.clone(),
@@ -216,6 +217,39 @@ impl QueueService {
         tracing::info!(%caller, queue = name.as_str(), %id, "queue created");
         self.await_start(id, &name, deadline).await?;
         Ok(id)
+    }
+
+    /// Refuses a queue without a start if its topics have records. Skipping them could lose jobs,
+    /// and reading them could repeat those that an earlier queue has finished.
+    pub(super) async fn demand_start(
+        &self,
+        name: &GroupId,
+        topics: &[Arc<TopicImage>],
+        configs: &mut BTreeMap<String, String>,
+    ) -> Result<(), Refusal> {
+        if configs.contains_key(START) {
+            return Ok(());
+        }
+        let choose = format!(
+            "say where it begins: --from beginning reads them, and --from latest skips them \
+             ({START}=earliest or latest)"
+        );
+        let all = join_all(topics.iter().map(|topic| self.shared.leaders.bounds(topic))).await;
+        for (topic, bounds) in topics.iter().zip(all) {
+            let refusal = |code, why: &str| {
+                let text = format!("cannot create queue \"{name}\", because topic {} {why}", topic.name);
+                Refusal::new(code, text)
+            };
+            if bounds.iter().flatten().any(|one| one.log_start < one.high_watermark) {
+                return Err(refusal(ErrorCode::InvalidConfig, "already has records").with_advice(choose));
+            }
+            if bounds.iter().any(Option::is_none) {
+                let why = "may have records in a partition whose leader does not answer";
+                return Err(refusal(ErrorCode::LeaderNotAvailable, why).with_advice(format!("retry, or {choose}")));
+            }
+        }
+        configs.insert(START.to_owned(), "earliest".to_owned());
+        Ok(())
     }
 
     /// Refuses a name that a new queue cannot have.

@@ -177,6 +177,10 @@ impl QueueService {
                 check_uncompacted(topic)?;
             }
             start_at_letters(&image, topics, &mut configs);
+            // The clients of AMQP and SQS cannot choose, and expect a new queue to be empty.
+            if !is_declared && extras.notes.is_empty() {
+                self.demand_start(&name, topics, &mut configs).await?;
+            }
         } else {
             // A send may reach the topic before the queue has stored its start.
             configs.insert(START.to_owned(), "earliest".to_owned());

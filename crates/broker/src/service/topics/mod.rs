@@ -171,6 +171,7 @@ impl TopicService {
             .replicas
             .len()
             .max(command.partitions.unwrap_or(1) as usize);
+        self.queue_partitions.check_namesake(caller, &name, count)?;
         let (turn, left) = self.admit(caller, count, within).await?;
         let outcome = change(
             &self.metadata,

@@ -4,7 +4,6 @@ use anyhow::Result;
 use clap::Args;
 use serde::Serialize;
 use tidelog_client::admin::QueueId;
-use tidelog_client::admin::v1::DescribeQueueResponse;
 use tidelog_client::{Admin, ErrorCode};
 use tidelog_toolkit::admin::AdminExt as _;
 use tidelog_types::HindranceKind;
@@ -61,15 +60,9 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
         Ok(id) => (Some(id), true),
         Err(error) => (existing(&admin, flags, error).await?, false),
     };
-    // The cluster starts a queue on a topic of dead letters at its beginning.
     let details = admin.tools().describe_queue(name).await.ok();
-    let has_start = |queue: &DescribeQueueResponse| {
-        queue
-            .configs
-            .iter()
-            .any(|one| one.name == START && !one.is_default)
-    };
-    let is_from_now = details.as_ref().is_some_and(|queue| !has_start(queue));
+    let mut configs = details.iter().flat_map(|queue| &queue.configs);
+    let is_from_now = configs.any(|one| one.name == START && one.value == "latest");
     let (topics, has_own_topic) = match flags.topic.as_slice() {
         [] => (
             format!("topic {name}"),

@@ -189,3 +189,17 @@ fn purged_list_is_bounded() {
     assert_eq!(log.image.purged().len(), MAX_PURGED);
     assert!(log.image.is_purged(topic_id(1)) && !log.image.is_purged(topic_id(100)));
 }
+
+#[test]
+fn only_a_deletion_at_once_erases_the_history() {
+    for (command, erased) in [(purge(1, 1000 + HOUR_MS), 0), (at_once(1), 1)] {
+        let mut log = Log::with_brokers(3);
+        Arc::make_mut(&mut log.image.bucket).has_begun = true;
+        log.topic(&[]);
+        log.apply(delete(1)).unwrap();
+        log.apply(command).unwrap();
+        let bucket = &log.image.bucket;
+        assert_eq!((bucket.purged_partitions, bucket.spared_topics.len() as u64), (erased, 1 - erased));
+        assert!(log.image.is_purged(topic_id(1)) && log.image.must_erase(topic_id(1)));
+    }
+}

@@ -288,3 +288,26 @@ fn owner_is_the_user_who_last_set_the_dead_letter_topic() {
         assert_eq!(found.map(|found| found.user.as_str()), owner, "{user} {config:?}");
     }
 }
+
+#[test]
+fn queue_reads_a_topic_that_is_created_again_from_its_start() {
+    let mut log = with_topic();
+    log.apply(create(1, 1, &[])).unwrap();
+    for (number, at_once) in [(2, false), (3, true)] {
+        log.apply(Command::DeleteTopic(DeleteTopic {
+            topic_id: topic_id(number - 1),
+            now_ms: 1000,
+            at_once,
+        }))
+        .unwrap();
+        let id = topic_id(number);
+        log.apply(Command::CreateTopic(CreateTopic {
+            topic_id: id,
+            ..topic("t", 2, 3, &[])
+        }))
+        .unwrap();
+        let (queue, first_partitions) = (&log.image.queues[&queue_id(1)], 0);
+        assert_eq!(queue.topics, [crate::queue::QueueTopic { id, first_partitions }]);
+        assert!(queue.extras.lost_topics.is_empty());
+    }
+}
