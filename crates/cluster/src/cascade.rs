@@ -140,7 +140,7 @@ impl Draft {
                 since,
                 topic_deleted_ms,
             });
-            self.extend(vec![Change::Queue(queue)]);
+            self.extend(vec![Change::Queue(Arc::clone(&queue))]);
         } else {
             self.remove_queue(&queue);
         }
@@ -149,7 +149,9 @@ impl Draft {
             self.remove(Key::Consumer(consumer));
         }
         self.remove(Key::LastUse(id));
-        self.unbind(self.bindings_to(&Destination::Queue(id)));
+        let mut bindings = self.bindings_to(&Destination::Queue(id));
+        bindings.retain(|binding| !self.keep_subscription(binding, &queue));
+        self.unbind(bindings);
     }
 
     pub(crate) fn delete_exchange(&mut self, name: &ExchangeName) {

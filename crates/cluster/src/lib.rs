@@ -93,6 +93,7 @@ pub mod queue;
 pub mod reachability;
 pub mod recovery;
 pub mod replacement;
+mod resubscribe;
 pub mod retirement;
 mod rounds;
 pub mod route;

@@ -504,7 +504,16 @@ async fn lost_topics(client: &Client) -> Result<()> {
         }
         Ok(())
     })
-    .await
+    .await?;
+    admin.create_topic(NewTopic::new("lost").partitions(2)).await?;
+    let producer = client.producer().build().await?;
+    producer.send(Record::new("lost").value("again")).await?;
+    let worker = client.queue("lost").build().await?;
+    let message = tokio::time::timeout(TIMEOUT, worker.recv()).await??;
+    assert_eq!(message.value.as_deref(), Some(&b"again"[..]));
+    let refused = admin.create_queue(NewQueue::new("lost-late", ["lost"])).await;
+    ensure!(refused.is_err_and(|error| error.message().contains("already has records")));
+    Ok(())
 }
 
 async fn bad_input(client: &Client) -> Result<()> {

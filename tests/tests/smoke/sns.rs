@@ -226,6 +226,15 @@ async fn full_queue_gives_no_other_a_duplicate(sqs: &SqsClient, tidelog: &Progra
     sqs.call("DeleteQueue", &json!({"QueueUrl": url("overflow")}))
         .await?;
     ensure!(!shows_redrive()?);
+
+    // A tool replaces both queues.
+    sqs.call("CreateQueue", &json!({"QueueName": "overflow"})).await?;
+    sqs.call("DeleteQueue", &json!({"QueueUrl": url("narrow")})).await?;
+    publish(sqs, "packed", "between", &[]).await?;
+    sqs.call("CreateQueue", &json!({"QueueName": "narrow"})).await?;
+    publish(sqs, "packed", "after", &[]).await?;
+    assert_eq!(bodies(sqs, "overflow").await?, ["between"]);
+    assert_eq!(bodies(sqs, "narrow").await?, ["after"]);
     Ok(())
 }
 

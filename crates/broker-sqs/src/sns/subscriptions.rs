@@ -63,7 +63,8 @@ pub(super) async fn create(
             Some(_) => {}
         }
         if store(call, &topic, queue.own.id, &old.unwrap_or(new)).await? {
-            return Ok(Response::SubscriptionArn(arn(call, &topic, queue.own.id)));
+            let id = stored.map_or(queue.own.id, |own| own.id());
+            return Ok(Response::SubscriptionArn(arn(call, &topic, id)));
         }
     }
     Err(contended())
@@ -75,7 +76,9 @@ pub(super) async fn alter(
     given: &SubscriptionChanges,
 ) -> Result<Response, Error> {
     for _ in 0..ATTEMPTS {
-        let (topic, old, queue) = find(call, Operation::Read, name)?;
+        let (topic, old) = find(call, Operation::Read, name)?;
+        let deleted = || Error::invalid("the subscription's queue is deleted; create it again, or unsubscribe");
+        let queue = queue_with_id(&topic, old.queue).ok_or_else(deleted)?;
         let new = changed(call, (&topic, &queue), terms_of(&topic, &old), given)?;
         if store(call, &topic, old.queue, &new).await? {
             return Ok(Response::Empty);
@@ -90,10 +93,9 @@ pub(super) async fn remove(call: &Call<'_>, name: &SubscriptionName) -> Result<R
             Err(error) if error.kind == ErrorKind::ResourceNotFound => return Ok(Response::Empty),
             found => found?,
         };
-        let removed = call
-            .services
-            .exchanges
-            .unsubscribe(&call.caller, &topic, queue_id(name)?);
+        let id = queue_id(name)?;
+        let queue = topic.subscription(id).map_or(id, |own| own.queue);
+        let removed = call.services.exchanges.unsubscribe(&call.caller, &topic, queue);
         if is_done(removed.await).map_err(refused)? {
             return Ok(Response::Empty);
         }
@@ -102,7 +104,7 @@ pub(super) async fn remove(call: &Call<'_>, name: &SubscriptionName) -> Result<R
 }
 
 pub(super) fn attributes(call: &Call<'_>, name: &SubscriptionName) -> Result<Response, Error> {
-    let (topic, own, _) = find(call, Operation::Describe, name)?;
+    let (topic, own) = find(call, Operation::Describe, name)?;
     let (terms, listed) = (terms_of(&topic, &own), listed(call, &topic, &own));
     let scope = terms.filter.as_ref().map(|_| terms.scope.name().to_owned());
     let redrive = terms
@@ -163,11 +165,11 @@ fn arn(call: &Call<'_>, topic: &SnsTopic, queue: QueueId) -> String {
 }
 
 fn listed(call: &Call<'_>, topic: &SnsTopic, subscription: &Subscription) -> ListedSubscription {
-    let queue = topic.image.queues.get(&subscription.queue);
+    let queue = topic.queue_name(subscription.queue);
     ListedSubscription {
-        arn: arn(call, topic, subscription.queue),
+        arn: arn(call, topic, subscription.id()),
         topic_arn: topics::arn(call, topic),
-        queue_arn: call.arn(queue.map_or("", |queue| queue.name.as_str())),
+        queue_arn: call.arn(queue.as_ref().map_or("", |name| name.as_str())),
     }
 }
 
@@ -181,20 +183,17 @@ fn find(
     call: &Call<'_>,
     operation: Operation,
     name: &SubscriptionName,
-) -> Result<(SnsTopic, Arc<Subscription>, Queue), Error> {
+) -> Result<(SnsTopic, Arc<Subscription>), Error> {
     let (id, topic) = (queue_id(name)?, topics::find(call, operation, &name.topic)?);
-    let found = topic
-        .subscription(&call.caller, id)
-        .cloned()
-        .zip(queue_with_id(&topic, id));
-    let (subscription, queue) = found.ok_or_else(|| {
+    let found = topic.subscription(id).filter(|own| topic.shows(&call.caller, own.queue));
+    let subscription = found.cloned().ok_or_else(|| {
         let text = format!(
             "topic \"{}\" has no such subscription; subscribe the queue again",
             name.topic
         );
         Error::new(ErrorKind::ResourceNotFound, text)
     })?;
-    Ok((topic, subscription, queue))
+    Ok((topic, subscription))
 }
 
 fn queue_with_id(topic: &SnsTopic, id: QueueId) -> Option<Queue> {
@@ -277,6 +276,7 @@ fn changed(
         filter: checked_filter(given.filter.clone().or(old.filter).unwrap_or_default(), scope)?,
         scope,
         redrive,
+        former: old.former,
     })
 }
 

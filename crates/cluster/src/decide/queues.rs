@@ -90,7 +90,8 @@ pub(super) fn create(image: &ClusterImage, index: MetadataIndex, create: &Create
     if let Some(topic) = &create.extras.topic {
         draft.extend(create_own_topic(image, &mut queue, topic)?);
     }
-    draft.store_queue(queue);
+    draft.store_queue(queue.clone());
+    draft.attach_subscriptions(&queue);
     check_adoption(&draft.image, &draft.image.queues[&create.queue_id])?;
     Ok((draft.changes, CommandOutput::QueueChanged))
 }

@@ -178,6 +178,7 @@ fn apply(draft: &mut Draft, request: &EditRequest) {
         Edit::Bind(binding) => draft.extend(vec![Change::RoutingSet(Entry::Binding(binding), stamp)]),
         Edit::Unbind(binding) => draft.unbind(vec![binding]),
         Edit::Subscribe(binding, _) => {
+            draft.end_superseded(&binding);
             if let Some(old) = draft
                 .image
                 .routing

@@ -4,7 +4,7 @@
 use std::sync::{Arc, OnceLock};
 
 use tidelog_filter::{Matcher, OutOfSteps, Policy, Scope};
-use tidelog_types::{ErrorCode, GroupId, QueueId, Refusal};
+use tidelog_types::{ErrorCode, GroupId, QueueId, Refusal, UserName};
 
 use super::binding::{Binding, Destination, FILTER};
 use super::names::ExchangeName;
@@ -24,6 +24,9 @@ const RAW: &str = "RawMessageDelivery";
 const SCOPE: &str = "FilterPolicyScope";
 const REDRIVE_NAME: &str = "RedrivePolicy";
 const REDRIVE_ID: &str = "RedriveQueueId";
+const FORMER_ID: &str = "FormerQueueId";
+const FORMER_NAME: &str = "FormerQueue";
+const FORMER_OWNER: &str = "FormerQueueOwner";
 
 /// The attributes of a subscription.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -32,14 +35,25 @@ pub struct Terms {
     pub is_raw: bool,
     pub filter: Option<String>,
     pub scope: Scope,
-    /// The queue for the copies that the subscribed one refuses. Its id decides, so a new queue of
-    /// that name inherits nothing.
+    /// The queue for the copies that the subscribed one refuses. Its id decides, so another user's
+    /// new queue of that name inherits nothing.
     pub redrive: Option<(GroupId, QueueId)>,
+    /// Set once the subscribed queue has been deleted. From feature level 7.
+    pub former: Option<FormerQueue>,
+}
+
+/// The deleted queue of a subscription, for whose successor it waits.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FormerQueue {
+    /// The id of the subscription's first queue, which stays in its ARN.
+    pub id: QueueId,
+    pub name: GroupId,
+    pub owner: Option<UserName>,
 }
 
 impl Terms {
     pub fn binding(&self, topic: ExchangeName, queue: QueueId) -> Arc<Binding> {
-        let redrive = self.redrive.as_ref();
+        let (redrive, former) = (self.redrive.as_ref(), self.former.as_ref());
         let arguments = [
             (PROTOCOL, Some("sqs".to_owned())),
             (RAW, self.is_raw.then(|| "true".to_owned())),
@@ -50,6 +64,9 @@ impl Terms {
             ),
             (REDRIVE_NAME, redrive.map(|(name, _)| name.to_string())),
             (REDRIVE_ID, redrive.map(|(_, id)| id.0.to_string())),
+            (FORMER_ID, former.map(|own| own.id.0.to_string())),
+            (FORMER_NAME, former.map(|own| own.name.to_string())),
+            (FORMER_OWNER, former.and_then(|own| Some(own.owner.as_ref()?.to_string()))),
         ];
         let given = arguments.into_iter();
         let given = given.filter_map(|(name, text)| Some((name.to_owned(), Value::Text(text?.into()))));
@@ -113,20 +130,37 @@ impl Subscription {
         self.text(REDRIVE_ID)?.parse().ok().map(QueueId)
     }
 
+    /// Returns the id in its ARN.
+    pub fn id(&self) -> QueueId {
+        let former = self.text(FORMER_ID).and_then(|id| id.parse().ok());
+        former.map_or(self.queue, QueueId)
+    }
+
+    /// True if its deleted queue, or its redrive queue, had this name.
+    pub(crate) fn mentions(&self, name: &GroupId) -> bool {
+        [FORMER_NAME, REDRIVE_NAME].map(|key| self.text(key)).contains(&Some(name.as_str()))
+    }
+
     pub fn terms(&self) -> Terms {
+        let former = self.text(FORMER_NAME).and_then(|name| name.parse().ok());
         let name = self.text(REDRIVE_NAME).and_then(|name| name.parse().ok());
         Terms {
             is_raw: self.is_raw(),
             filter: self.text(FILTER).map(str::to_owned),
             scope: self.scope(),
             redrive: name.zip(self.redrive_queue()),
+            former: former.map(|name| FormerQueue {
+                id: self.id(),
+                name,
+                owner: self.text(FORMER_OWNER).and_then(|owner| owner.parse().ok()),
+            }),
         }
     }
 
     /// Returns its arguments for people, without a redrive queue that is deleted.
     pub fn shown_arguments(&self, is_live: impl Fn(QueueId) -> bool) -> Arguments {
         let mut all = self.binding.arguments.clone();
-        all.remove(REDRIVE_ID);
+        all.retain(|name, _| ![REDRIVE_ID, FORMER_ID, FORMER_NAME, FORMER_OWNER].contains(&name.as_str()));
         if !self.redrive_queue().is_some_and(is_live) {
             all.remove(REDRIVE_NAME);
         }

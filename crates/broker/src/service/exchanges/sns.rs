@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use tidelog_cluster::ClusterImage;
-use tidelog_cluster::queue::QueueTopic;
 use tidelog_cluster::route::{self, StoredTarget, Takers, find_queue};
 use tidelog_cluster::routing::sns::{Subscription, Terms, just_changed, no_topic};
 use tidelog_cluster::routing::{
@@ -40,32 +39,34 @@ impl SnsTopic {
         all.filter(|one| self.shows(caller, one.queue))
     }
 
-    /// Returns a queue's subscription, if the caller may see it.
-    pub fn subscription(&self, caller: &Caller, queue: QueueId) -> Option<&Arc<Subscription>> {
-        self.image
-            .routing
-            .subscription(&self.name, queue)
-            .filter(|_| self.shows(caller, queue))
+    /// Returns the subscription whose ARN has this id.
+    pub fn subscription(&self, id: QueueId) -> Option<&Arc<Subscription>> {
+        let mut all = self.image.routing.subscriptions(&self.name);
+        all.find(|one| one.id() == id)
     }
 
-    pub(in crate::service) fn shows(&self, caller: &Caller, queue: QueueId) -> bool {
-        self.image.queues.get(&queue).is_some_and(|queue| {
-            let is_own = |topic: &QueueTopic| {
-                self.image
-                    .topic(topic.id)
-                    .is_some_and(|topic| caller.may(Operation::Write, &topic.name))
-            };
-            caller.may_on_group(Operation::Describe, &queue.name)
-                || queue.topics.first().is_some_and(is_own)
+    /// Returns the name of a queue, which may be deleted if it has a subscription.
+    pub fn queue_name(&self, id: QueueId) -> Option<GroupId> {
+        let former = || Some(self.image.routing.subscription(&self.name, id)?.terms().former?.name);
+        self.image.queues.get(&id).map(|queue| queue.name.clone()).or_else(former)
+    }
+
+    /// True if the caller may see a queue's subscription.
+    pub fn shows(&self, caller: &Caller, queue: QueueId) -> bool {
+        self.queue_name(queue).is_some_and(|name| {
+            caller.may_on_group(Operation::Describe, &name)
+                || self.find_queue(caller, name.as_str()).is_ok()
                 || caller.owns_exchange(&self.image, &self.name)
         })
     }
 
+    fn find_queue(&self, caller: &Caller, name: &str) -> Result<Option<Destination>, Refusal> {
+        find_queue(&self.image, &Vhost::default(), name, &|need| caller.authorize_publish(need))
+    }
+
     /// Checks the right to write to a queue, and finds it.
     pub fn queue(&self, caller: &Caller, name: &str) -> Result<QueueId, Refusal> {
-        match find_queue(&self.image, &Vhost::default(), name, &|need| {
-            caller.authorize_publish(need)
-        })? {
+        match self.find_queue(caller, name)? {
             Some(Destination::Queue(id)) => Ok(id),
             _ => {
                 let text = format!("queue \"{name:.255}\" does not exist");
@@ -77,14 +78,13 @@ impl SnsTopic {
 
     /// Returns the check of the rights to read this topic into these queues.
     fn rights(&self, queues: impl IntoIterator<Item = QueueId>) -> RightsCheck {
-        let queues = queues.into_iter().filter_map(|id| self.image.queues.get(&id));
-        let names: Vec<GroupId> = queues.map(|queue| queue.name.clone()).collect();
+        let names: Vec<_> = queues.into_iter().filter_map(|id| self.queue_name(id)).collect();
         let topic = self.clone();
         Box::new(move |caller: &Caller| {
             caller.authorize_exchange(Operation::Read, &topic.name)?;
             names
                 .iter()
-                .try_for_each(|name| topic.queue(caller, name.as_str()).map(drop))
+                .try_for_each(|name| topic.find_queue(caller, name.as_str()).map(drop))
         })
     }
 

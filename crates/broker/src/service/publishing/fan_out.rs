@@ -99,7 +99,7 @@ impl Publisher {
                 }
             }
         }
-        let queues = dropped.iter().filter_map(|id| image.queues.get(id));
+        let queues = dropped.iter().filter_map(|id| image.live_queue(*id));
         join_all(queues.map(|queue| self.context().queues.count_refused(queue))).await;
         Ok(CopyCounts {
             stored: takers.all.len() - redriven - dropped.len(),
@@ -118,9 +118,10 @@ impl Publisher {
     ) -> Result<BTreeMap<Receiver, Refusal>, Refusal> {
         let (mut refused, mut forms) = (BTreeMap::new(), BTreeMap::<_, Vec<_>>::new());
         for receiver @ (id, is_raw) in receivers {
-            match image.queues.get(&id).map(|queue| StoredTarget::of(image, queue)) {
+            let deleted = || Refusal::new(ErrorCode::GroupIdNotFound, "its queue is deleted");
+            match image.live_queue(id).ok_or_else(deleted).and_then(|queue| StoredTarget::of(image, queue)) {
                 // An envelope has no headers, so a queue's own filter is a mistake there.
-                Some(Ok(target)) => forms
+                Ok(target) => forms
                     .entry(message.form(&target.queue, is_raw))
                     .or_default()
                     .push((
@@ -130,8 +131,7 @@ impl Publisher {
                             ..target
                         },
                     )),
-                Some(Err(refusal)) => drop(refused.insert(receiver, refusal)),
-                None => {}
+                Err(refusal) => drop(refused.insert(receiver, refusal)),
             }
         }
         let mut pending = Vec::new();
@@ -195,12 +195,12 @@ impl Publisher {
     fn warn(&self, topic: &SnsTopic, queue: QueueId, cause: &dyn Display) {
         let (mut warned, now) = (self.context().warned_queues.lock(), Instant::now());
         warned.retain(|_, at| now.duration_since(*at) < LOG_INTERVAL);
-        if let Some(queue) = topic.image.queues.get(&queue)
-            && warned.len() < MAX_LOGGED_QUEUES
-            && !warned.contains_key(&queue.id)
+        if warned.len() < MAX_LOGGED_QUEUES
+            && !warned.contains_key(&queue)
+            && let Some(name) = topic.queue_name(queue)
         {
-            warned.insert(queue.id, now);
-            tracing::warn!(topic = %topic.name, queue = %queue.name, %cause, "a subscription of an SNS topic has a problem");
+            warned.insert(queue, now);
+            tracing::warn!(topic = %topic.name, queue = %name, %cause, "a subscription of an SNS topic has a problem");
         }
     }
 }

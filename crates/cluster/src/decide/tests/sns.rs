@@ -196,3 +196,36 @@ fn policy_has_its_room_beside_the_tags() {
         .total();
     assert_eq!(held / MAX_NOTES_BYTES, 2, "{held}");
 }
+
+#[test]
+fn subscription_outlasts_its_queue_and_waits_for_the_same_owner() {
+    let mut log = with_topic();
+    let create = |log: &mut Log, number: u32, user: &str| {
+        let mut create = super::routing::declaration(number, false, &[]);
+        create.name = "payment".parse().unwrap();
+        create.extras.declaration = None;
+        create.extras.owner = Some(Box::new(crate::queue::QueueOwner {
+            user: user.parse().unwrap(),
+            address: None,
+            teams: Arc::default(),
+        }));
+        let id = create.queue_id;
+        log.apply(Command::CreateQueue(create)).unwrap();
+        id
+    };
+    let first = create(&mut log, 1, "bob");
+    log.subscribe(first, &only("north")).unwrap();
+    log.apply(Command::DeleteQueue(first)).unwrap();
+    let foreign = create(&mut log, 2, "eve");
+    assert_eq!(log.takers("north"), [first]);
+    log.apply(Command::DeleteQueue(foreign)).unwrap();
+    let second = create(&mut log, 3, "bob");
+    assert_eq!([log.takers("north"), log.takers("south")], [vec![second], vec![]]);
+    let own = log.image.routing.subscription(&named("placed"), second).unwrap();
+    assert_eq!(own.id(), first, "its ARN stays");
+
+    log.apply(Command::DeleteQueue(second)).unwrap();
+    let foreign = create(&mut log, 4, "eve");
+    log.subscribe(foreign, &Terms::default()).unwrap();
+    assert_eq!(log.takers("north"), [foreign]);
+}
