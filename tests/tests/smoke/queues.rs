@@ -507,7 +507,7 @@ async fn lost_topics(client: &Client) -> Result<()> {
     .await?;
     admin.create_topic(NewTopic::new("lost").partitions(2)).await?;
     let producer = client.producer().build().await?;
-    producer.send(Record::new("lost").value("again")).await?;
+    producer.send(Record::to("lost").value("again")).await?;
     let worker = client.queue("lost").build().await?;
     let message = tokio::time::timeout(TIMEOUT, worker.recv()).await??;
     assert_eq!(message.value.as_deref(), Some(&b"again"[..]));

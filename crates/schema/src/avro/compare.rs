@@ -1,5 +1,5 @@
 //! Decides whether a reader can read all records of a writer, by the specification's schema
-//! resolution. Logical types do not count.
+//! resolution. A logical type may come or go, but must not give the stored values another meaning.
 
 use std::collections::{HashMap, HashSet};
 
@@ -45,6 +45,13 @@ impl<'a> Resolution<'a> {
         let pair = (reader_id, writer_id);
         if !self.judge.spend(1) {
             return false;
+        }
+        if let Some((own, written)) = reader.logical.zip(writer.logical)
+            && own.meaning() != written.meaning()
+        {
+            return self.judge.find("Keep its type, and add a new field instead", |direction| {
+                format!("{} {}", named(place), direction.change(own.meaning(), written.meaning()))
+            });
         }
         match (&reader.kind, &writer.kind) {
             (_, Kind::Union(branches)) => self.once(pair, |this| {

@@ -63,6 +63,23 @@ impl Logical {
         })
     }
 
+    /// Names what a stored value stands for. A decimal's precision has no part in that.
+    pub(super) fn meaning(self) -> String {
+        let unit = |unit_ns| match unit_ns {
+            1 => "nanos",
+            1_000 => "micros",
+            _ => "millis",
+        };
+        match self {
+            Self::Decimal { scale, .. } => format!("a decimal of scale {scale}"),
+            Self::Uuid => "uuid".to_owned(),
+            Self::Date => "date".to_owned(),
+            Self::Time { unit_ns } => format!("time-{}", unit(unit_ns)),
+            Self::Timestamp { unit_ns } => format!("timestamp-{}", unit(unit_ns)),
+            Self::LocalTimestamp { unit_ns } => format!("local-timestamp-{}", unit(unit_ns)),
+        }
+    }
+
     /// Describes the strings of this type, for a message.
     pub(super) fn example(self) -> String {
         match self {

@@ -287,8 +287,16 @@ fn repeated_alias_counts_once() {
 fn resolution_follows_the_specification() {
     let state = |symbols, more| format!(r#"{{"type":"enum","name":"State","symbols":[{symbols}]{more}}}"#);
     let (both, one) = (state(r#""A","B""#, ""), state(r#""A""#, ""));
+    let time = |unit| format!(r#"{{"type":"long","logicalType":"timestamp-{unit}"}}"#);
+    let decimal = |precision, scale| {
+        format!(r#"{{"type":"bytes","logicalType":"decimal","precision":{precision},"scale":{scale}}}"#)
+    };
     for (old, new, finding) in [
         (r#""int""#, r#""double""#, ""),
+        (r#""long""#, &time("millis"), ""),
+        (&time("millis"), &time("micros"), "the field Order.a changes from timestamp-millis to timestamp-micros"),
+        (&decimal(9, 2), &decimal(12, 2), ""),
+        (&decimal(9, 2), &decimal(9, 4), "the field Order.a changes from a decimal of scale 2 to a decimal of scale 4"),
         (r#""string""#, r#"["null","bytes"]"#, ""),
         (
             r#""long""#,

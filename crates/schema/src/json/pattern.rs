@@ -241,6 +241,8 @@ fn translate(pattern: &str) -> Option<(String, Vec<LookAhead<String>>)> {
                 'D' => translated.push_str("[^0-9]"),
                 'w' => translated.push_str("[0-9A-Za-z_]"),
                 'W' => translated.push_str("[^0-9A-Za-z_]"),
+                's' => translated.push_str(r"[\s\x{FEFF}--\x{85}]"),
+                'S' => translated.push_str(r"[^\s\x{FEFF}--\x{85}]"),
                 'b' if !is_in_class => translated.push_str(r"(?-u:\b)"),
                 plain @ ('<' | '>') => translated.push(plain),
                 other => translated.extend(['\\', other]),

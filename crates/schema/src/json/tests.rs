@@ -264,6 +264,7 @@ fn look_ahead_is_checked() {
         (decimal, "0.5", "1.234"),
         (r"^((?!a(?=b)).)*$", "aca", "cab"),
         (r"(?!é|$)", "a", "é"),
+        (r"^\S(?!\s)", "\u{85}\u{85}", "\u{feff}a"),
     ] {
         let schema = load(&json!({"items": {"anyOf": [{"type": "number"}, {"pattern": pattern}]}}));
         let checked = |text| check(&schema, json!(vec![text; 1000]).to_string().as_bytes());

@@ -143,6 +143,7 @@ fn broken_or_hostile_schema_is_refused_with_its_cause() {
         ),
         (proto3(entry), "the map entry E must have"),
         ("edition = \"2023\";".to_owned(), "editions are not supported"),
+        ("\u{feff}// to do\n".to_owned(), "the text is empty"),
     ] {
         assert!(
             refusal(Protobuf, &text).contains(error),
