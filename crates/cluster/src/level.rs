@@ -154,6 +154,11 @@ pub fn check_schemas(image: &ClusterImage) -> Result<(), Refusal> {
     require_level(image, FOURTH, REGISTRY)
 }
 
+/// Refuses a policy's pattern that older brokers cannot read.
+pub fn check_translated_patterns(image: &ClusterImage) -> Result<(), Refusal> {
+    require_level(image, SEVENTH, r"a pattern with \Q, \Z, or a dash behind a class")
+}
+
 /// Refuses a name for a user's topic that the cluster's level reserves.
 pub(crate) fn check_topic_name(image: &ClusterImage, name: &TopicName) -> Result<(), Refusal> {
     if image.feature_level < FOURTH || name.as_str() != TopicName::SHARE_GROUP_STATE {

@@ -188,7 +188,7 @@ async fn ttl_of_a_new_policy_spares_the_backlog() -> Result<()> {
     let broker = &cluster.brokers()[0];
     let api = Api::of_listener(broker, "rabbitmq_api")?;
     let mut client = AmqpClient::open(&amqp::address(broker)?, None, Login::GUEST).await?;
-    change(&api, "PUT queues/%2F/mail", &json!({"durable": true}), 201)?;
+    change(&api, "PUT queues/%2F/mail", &json!({"durable": "True"}), 201)?;
     for (ttl_ms, status, body) in [(3_600_000, 201, "first"), (100, 204, "second")] {
         client.put("", "mail", body).await?;
         let policy = json!({"pattern": "^mail$", "definition": {"message-ttl": ttl_ms}});

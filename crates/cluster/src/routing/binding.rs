@@ -91,9 +91,11 @@ impl Binding {
             .iter()
             .filter(|(name, _)| name.as_str() != MATCH && (rule.includes_x || !name.starts_with("x-")))
             .map(|(name, wanted)| {
-                headers
-                    .get(name)
-                    .is_some_and(|value| *wanted == Value::Void || value == wanted)
+                headers.get(name).is_some_and(|value| match (wanted, value) {
+                    (Value::Void, _) => true,
+                    (Value::Text(one) | Value::Bytes(one), Value::Text(other) | Value::Bytes(other)) => one == other,
+                    _ => value == wanted,
+                })
             });
         if rule.needs_all {
             results.all(|is_met| is_met)

@@ -312,6 +312,8 @@ impl QueueOptions {
                 target.key = Some(short_text(value)?.to_owned());
             }
             ("x-consumer-timeout", Value::Integer(_)) => {}
+            // RabbitMQ exports this word for a queue that was declared without a type.
+            ("x-queue-type", _) if value.as_str() == Some("undefined") => return Ok(false),
             ("x-queue-type" | "x-dead-letter-strategy", _) => check_hint(argument, value)?,
             _ => return check_hint(argument, value).map(|()| false),
         }

@@ -23,9 +23,16 @@ pub struct NamePattern {
 }
 
 impl NamePattern {
-    /// Returns `None` for a pattern that is malformed, too large, or looks around or back.
+    /// Returns `None` for a pattern that is malformed, too large, or looks around or back. So it
+    /// does for one that a stored pattern would read otherwise than RabbitMQ.
     pub fn new(text: &str) -> Option<Self> {
-        Self::within(text, MAX_COMPILED_BYTES)
+        let own = Self::within(text, MAX_COMPILED_BYTES)?;
+        (own.is_translated() || translate(text) == text).then_some(own)
+    }
+
+    /// True if only brokers of feature level 7 can read it.
+    pub fn is_translated(&self) -> bool {
+        needs_translation(&self.text)
     }
 
     /// Like [`Self::new`], with a wider limit: another version may compile to another size.
@@ -35,8 +42,9 @@ impl NamePattern {
 
     fn within(text: &str, max_bytes: usize) -> Option<Self> {
         (text.len() <= MAX_TEXT_BYTES).then_some(())?;
-        let (wanted, unwanted) = match text.strip_prefix("^(?!") {
-            None => (compile(text, max_bytes)?, None),
+        let source = if needs_translation(text) { &translate(text) } else { text };
+        let (wanted, unwanted) = match source.strip_prefix("^(?!") {
+            None => (compile(source, max_bytes)?, None),
             Some(rest) => {
                 let (head, tail) = rest.split_at(group_end(rest)?);
                 // An alternative could lie outside the exclusion.
@@ -61,6 +69,51 @@ impl NamePattern {
         let finds = |automaton: &Automaton| matches!(automaton.try_search_fwd(&input), Ok(Some(_)));
         finds(&self.wanted) && !self.unwanted.as_ref().is_some_and(finds)
     }
+}
+
+fn needs_translation(text: &str) -> bool {
+    let plain = text.strip_prefix("^(?!").map_or_else(|| text.to_owned(), |rest| format!("({rest}"));
+    syntax::parse_with(&plain, &bytes()).is_err()
+}
+
+/// Rewrites what PCRE, which RabbitMQ uses, reads otherwise than the regex crates.
+fn translate(text: &str) -> String {
+    let (mut translated, mut chars, mut is_in_class) = (String::new(), text.chars(), false);
+    while let Some(c) = chars.next() {
+        let rest = chars.as_str();
+        match (c, rest.chars().next()) {
+            ('\\', Some('Q')) => {
+                let (quoted, behind) = rest[1..].split_once(r"\E").unwrap_or((&rest[1..], ""));
+                translated.extend(quoted.bytes().map(|byte| format!(r"\x{byte:02x}")));
+                chars = behind.chars();
+            }
+            ('\\', Some(next)) => {
+                chars.next();
+                match next {
+                    'Z' => translated.push_str(r"\z"),
+                    '<' | '>' => translated.push(next),
+                    _ => translated.extend([c, next]),
+                }
+                // A class cannot begin a range, so a dash behind one is a dash.
+                let rest = chars.as_str();
+                if is_in_class && "dDwWsS".contains(next) && rest.starts_with('-') && !rest.starts_with("-]") {
+                    chars.next();
+                    translated.push_str(r"\-");
+                }
+            }
+            ('[', Some(':')) if is_in_class => {
+                let (name, behind) = rest.split_at(rest.find(']').map_or(0, |at| at + 1));
+                translated.extend(["[", name]);
+                chars = behind.chars();
+            }
+            ('[', _) | ('&', Some('&')) | ('~', Some('~')) if is_in_class => translated.extend(['\\', c]),
+            _ => {
+                is_in_class = (is_in_class || c == '[') && c != ']';
+                translated.push(c);
+            }
+        }
+    }
+    translated
 }
 
 /// Returns the position behind the bracket that closes the group in which `text` begins.
@@ -115,6 +168,10 @@ mod tests {
             (r"^(?!amq\.).*", "amq.gen-1", false),
             (r"^(?!(amq|tmp)\.).*", "jobs", true),
             (r"^(?!.*\.dlq$).*", "jobs.dlq", false),
+            (r"^[\w-.]+\Z", "a-b.c", true),
+            (r"^\Qa.ä\E$", "a.ä", true),
+            (r"^\Qa.b\E$", "axb", false),
+            (r"^[[:alpha:]\d-]+$", "a-1", true),
         ] {
             assert_eq!(
                 NamePattern::new(pattern).unwrap().matches(name),
@@ -126,7 +183,7 @@ mod tests {
 
     #[test]
     fn costly_or_unsupported_pattern_is_refused() {
-        for pattern in ["(", r"(a)\1", "^(?!a)b|c", "a.{30}$", "(a{999}){999}"] {
+        for pattern in ["(", r"(a)\1", "^(?!a)b|c", "a.{30}$", r"\<a", "[a&&b]", "(a{999}){999}"] {
             assert_eq!(NamePattern::new(pattern), None, "{pattern}");
         }
     }

@@ -157,7 +157,8 @@ impl Policy {
                 quoted(text)
             );
             Refusal::new(ErrorCode::InvalidConfig, text)
-                .with_advice("use a short regular expression, with no look-around except a leading ^(?!…)")
+                .with_advice("use a short regular expression, with no look-around except a leading ^(?!…). Write < and > \
+                     without a backslash, and [, && and ~~ within brackets with one")
         })
     }
 

@@ -101,7 +101,7 @@ impl Query {
         self.get_with(name, str::parse)
     }
 
-    pub(super) fn get_with<T, E: Display>(
+    pub(crate) fn get_with<T, E: Display>(
         &self,
         name: &str,
         parse: impl FnOnce(&str) -> Result<T, E>,

@@ -72,7 +72,7 @@ impl Call {
     }
 
     pub(super) fn flag(&self, name: &str) -> Result<bool, Error> {
-        Ok(self.query.get(name)?.unwrap_or(false))
+        Ok(self.query.get_with(name, flag_in)?.unwrap_or(false))
     }
 
     pub(super) fn routing(&self) -> Exchanges {
@@ -134,10 +134,15 @@ impl<S: Send + Sync> FromRequest<S> for Fields {
     }
 }
 
+/// Python writes its flags as `True` and `False`.
+fn flag_in(text: &str) -> Result<bool, std::str::ParseBoolError> {
+    text.to_ascii_lowercase().parse()
+}
+
 impl Fields {
     /// Reads a flag, which rabbitmqadmin sends as a text. As in RabbitMQ, all default to false.
     pub(super) fn flag(&self, name: &str) -> Result<bool, Error> {
-        let parse = |value: &Value| value.as_bool().or_else(|| value.as_str()?.parse().ok());
+        let parse = |value: &Value| value.as_bool().or_else(|| flag_in(value.as_str()?).ok());
         Ok(self.read(name, "true or false", parse)?.unwrap_or(false))
     }
 

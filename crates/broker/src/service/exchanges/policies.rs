@@ -26,6 +26,9 @@ impl ExchangeService {
         caller.authorize_policies(id)?;
         let (image, policy) = (self.current_image()?, Arc::new(make()?));
         policy.check()?;
+        if policy.pattern.is_translated() {
+            tidelog_cluster::level::check_translated_patterns(&image)?;
+        }
         caller.authorize_policy(&policy)?;
         authorize_streams(caller, &image, id, Some(&policy))?;
         let edit = EditRequest {

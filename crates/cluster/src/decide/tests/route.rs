@@ -91,6 +91,12 @@ fn headers_match_by_type_and_void_by_presence() {
         [0, 1, 3]
     );
     assert_eq!(reached(&[("n", "1".into()), ("x-a", Value::Void)]), [3]);
+    log.bind(Binding {
+        arguments: arguments(&[("kind", "paid".into())]),
+        ..binding("amq.match", "", Destination::Memory(log.memory(4)))
+    });
+    let bytes = [("kind", Value::Bytes(b"paid".to_vec()))];
+    assert_eq!(tokens(log.publish("amq.match", &[""], &bytes)), [4]);
 }
 
 #[test]

@@ -123,3 +123,9 @@ fn only_arguments_with_an_effect_are_compared() {
     );
     assert!(limited.check_met_by(&BTreeMap::new()).is_err());
 }
+
+#[test]
+fn undefined_type_is_no_type() {
+    let undefined = declare(&[("x-queue-type", "undefined".into())]);
+    assert_eq!(undefined.unwrap(), declare(&[]).unwrap());
+}
