@@ -49,7 +49,8 @@ impl<'a> Json<'a> {
 
     pub(crate) fn parse(text: &'a str, order: Order) -> serde_json::Result<Self> {
         read(serde_json::Deserializer::from_str(text), order).or_else(|error| {
-            let whole = without_half_pairs(text).ok_or(error)?;
+            let whole = without_half_pairs(text).map_or(Cow::Borrowed(text), Cow::Owned);
+            let whole = Some(with_finite_numbers(&whole)).filter(|whole| whole != text).ok_or(error)?;
             read(serde_json::Deserializer::from_reader(whole.as_bytes()), order)
         })
     }
@@ -61,6 +62,24 @@ fn read<'de, R: serde_json::de::Read<'de>>(
 ) -> serde_json::Result<Json<'de>> {
     let tree = order.deserialize(&mut parser)?;
     parser.end().map(|()| tree)
+}
+
+/// Replaces each number beyond the range of an `f64` by the nearest one within it.
+fn with_finite_numbers(text: &str) -> String {
+    let (mut whole, mut is_in_text, mut is_escaped) = (String::new(), false, false);
+    for piece in text.split_inclusive(|c| !matches!(c, '0'..='9' | '+' | '-' | '.' | 'e' | 'E')) {
+        let (number, end) = piece.split_at(piece.floor_char_boundary(piece.len() - 1));
+        match number.parse::<f64>() {
+            Ok(number) if number.is_infinite() && !is_in_text => {
+                whole.extend([&format!("{:e}", f64::MAX.copysign(number)), end]);
+            }
+            _ => whole.push_str(piece),
+        }
+        is_escaped &= number.is_empty();
+        is_in_text ^= end == "\"" && !is_escaped;
+        is_escaped = end == "\\" && !is_escaped;
+    }
+    whole
 }
 
 /// Replaces the escapes of unpaired surrogates, which JavaScript writes for an emoji that was cut

@@ -113,6 +113,12 @@ fn or_joins_each_choice_with_the_other_keys() {
 }
 
 #[test]
+fn huge_number_hides_no_other_member() {
+    let body = r#"{"a":"\\\"1e999 ","b":[-1e999, 1E+999]}"#;
+    assert!(takes(r#"{"a":["\\\"1e999 "],"b":[{"numeric":["<",0]}]}"#, body));
+}
+
+#[test]
 fn only_an_object_matches_even_with_half_an_emoji() {
     let text = r#"{"a":[{"exists":false}]}"#;
     let bodies = ["{}", r#"{"b":"\\ud83d \ud83d\ude00 \ud83d"}"#, "[{}]", "{", "7"];
