@@ -83,13 +83,13 @@ const search = async (page, { topics, oldest_timestamp: oldest }, id) => {
   let isWhole = true;
   for (const [topic, header] of topics.flatMap((one) => ID_HEADERS.map((name) => [one, name]))) {
     const filter = { filter_header: `${header}=^${pattern}$`, from, order: 'newest', limit: 1 };
-    /** @type {{records: (Position & {timestamp: number})[], more: boolean, before?: string, partitions_missing?: number[]}} */
-    let answer = { records: [], more: true };
-    for (let step = 0; step < MAX_STEPS && answer.more && !answer.records.length; step++) {
+    /** @type {{records: (Position & {timestamp: number})[], remaining: number, before?: string, partitions_missing?: number[]}} */
+    let answer = { records: [], remaining: 1 };
+    for (let step = 0; step < MAX_STEPS && answer.remaining && !answer.records.length; step++) {
       answer = await page.get(['topics', topic, 'records'], { ...filter, before: answer.before });
     }
     const [found] = answer.records;
-    isWhole &&= !answer.more && !answer.partitions_missing;
+    isWhole &&= !answer.remaining && !answer.partitions_missing;
     if (found && found.timestamp >= (newest?.timestamp ?? -Infinity))
       newest = { position: `${topic}:${found.partition}:${found.offset}`, timestamp: found.timestamp };
   }

@@ -49,11 +49,11 @@ export const records = (page, topic) => {
         mine.newest ??= answer.after;
         Object.assign(mine, { answer, next: query.from ? answer.after : answer.before });
         // A link to a search that has found nothing yet continues it.
-        if (query.find && !query.from && !mine.rows.length) page.remember({ before: answer.more && answer.before });
+        if (query.find && !query.from && !mine.rows.length) page.remember({ before: answer.remaining > 0 && answer.before });
       } catch (error) {
         mine.error = error;
       }
-      if (mine.error || !mine.answer.more || mine.rows.length >= wanted) mine.run = null;
+      if (mine.error || !mine.answer.remaining || mine.rows.length >= wanted) mine.run = null;
       page.redraw();
     } while (mine.run === run && !page.stop.signal.aborted);
   };
@@ -69,9 +69,9 @@ export const records = (page, topic) => {
     if (isFollowing && mine.newest && !document.hidden && !open) {
       try {
         const answer = await page.get(path, { ...wish(), after: mine.newest, order: 'newest', limit: STEP });
-        const rows = [...answer.records, ...(answer.more ? [] : mine.rows)];
+        const rows = [...answer.records, ...(answer.remaining ? [] : mine.rows)];
         mine.deleted += deletedIn(answer);
-        mine.isCut ||= answer.more || rows.length > STEP;
+        mine.isCut ||= answer.remaining > 0 || rows.length > STEP;
         Object.assign(mine, { rows: rows.slice(0, STEP), newest: answer.after, skipped: answer.remaining, error: null });
       } catch (error) {
         mine.error = error;
@@ -126,14 +126,14 @@ export const records = (page, topic) => {
     if (error) return h('span', { class: 'bad' }, sentence(error.message), ' ', button('Try again', () => (answer && !isFollowing ? load() : begin({})), { class: 'link' }));
     if (isFollowing) return [open ? 'Following is paused while a record is open.' : 'Following.', skipped > 0 && ` ${count(skipped)} more came, and are not shown.`];
     if (!query.find) {
-      if (!answer || rows.length || answer.more) return '';
+      if (!answer || rows.length || answer.remaining) return '';
       if (query.from || query.partition) return 'No records from here on.';
       // The first records of an empty topic appear by themselves.
       if (data.records && data.records !== lastCount) setTimeout(begin);
       lastCount = data.records;
       return data.partitions.some((one) => one.end > 0) ? 'No records: all have expired or were deleted.' : 'No records yet.';
     }
-    if (answer && !answer.more) return `Searched all ${counted(searched, 'record')}. ${rows.length ? `${count(rows.length)} found.` : `None matches.${/key:|header\./.test(query.find) ? '' : ' For a key, write key: first.'}`}`;
+    if (answer && !answer.remaining) return `Searched all ${counted(searched, 'record')}. ${rows.length ? `${count(rows.length)} found.` : `None matches.${/key:|header\./.test(query.find) ? '' : ' For a key, write key: first.'}`}`;
     const total = searched + (answer?.remaining ?? 0), reached = answer?.searched.reached;
     return [
       h('progress', { max: total || 1, value: searched, 'aria-label': 'Searched' }),
@@ -150,7 +150,7 @@ export const records = (page, topic) => {
       h('td', { class: 'v', onclick: () => getSelection().isCollapsed && toggle(record) }, part(record, 'value', 300))),
     open?.record === record && h('tr', { class: 'open' }, h('td', { colspan: 5 }, open.draw())),
   ];
-  const footer = () => list.rows.length > 0 && !query.find && !isFollowing && (!list.answer.more ? `${counted(list.rows.length, 'record')}, and no more.`
+  const footer = () => list.rows.length > 0 && !query.find && !isFollowing && (!list.answer.remaining ? `${counted(list.rows.length, 'record')}, and no more.`
     : list.rows.length < MAX_ROWS ? button(`Show ${STEP} ${query.from ? 'newer' : 'older'}`, () => list.run || load(), { class: 'link' }) : 'For more, choose a time or search.');
 
   begin();

@@ -77,7 +77,9 @@ pub(super) async fn list(
             continue;
         }
         let is_idle = page.records.is_empty() && page.single.is_none() && remaining == 0;
-        if is_idle && !scan.gaps.is_passing() && began.elapsed() + POLL < parameters.wait {
+        // A caller asks again at once for a partition without a leader.
+        let wait = parameters.wait.max(if scan.gaps.is_incomplete() { 2 * POLL } else { Duration::ZERO });
+        if is_idle && !scan.gaps.is_passing() && began.elapsed() + POLL < wait {
             // A time that no record has reached yet is not a place in the log.
             if searched_records > 0 || !matches!(parameters.start, Start::At(Position::Time(_))) {
                 parameters.start = Start::After(after);
@@ -92,7 +94,7 @@ pub(super) async fn list(
         }
         let mut rest = json!(scan.gaps);
         (rest["before"], rest["after"]) = (before.into(), after.into());
-        (rest["more"], rest["remaining"]) = ((remaining > 0).into(), remaining.into());
+        (rest["more"], rest["remaining"]) = ((remaining > 0 || scan.gaps.is_incomplete()).into(), remaining.into());
         if !parameters.filters.is_empty() {
             rest["searched"] =
                 json!({"records": searched_records, "bytes": searched_bytes, "reached": page.reached_ms});

@@ -142,6 +142,7 @@ async fn gaps_in_what_a_cursor_reads_are_reported() -> Result<()> {
         wait::until("the leader to go or return", READY, async || {
             let page = api.get("topics/single/records?from=latest")?;
             ensure!(page["partitions_missing"].is_array() == is_missing, "{page}");
+            ensure!(page["more"] == is_missing, "{page}");
             Ok(page)
         })
         .await

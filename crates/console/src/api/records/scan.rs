@@ -67,6 +67,11 @@ struct Readable {
 }
 
 impl Gaps {
+    /// True if a partition could not be asked for its records.
+    pub(super) const fn is_incomplete(&self) -> bool {
+        !self.partitions_missing.is_empty()
+    }
+
     /// True if a gap would not be reported again to a request that continues after this one.
     pub(super) fn is_passing(&self) -> bool {
         !self.offsets_deleted.is_empty() || !self.partitions_estimated.is_empty()
