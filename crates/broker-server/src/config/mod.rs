@@ -313,7 +313,7 @@ impl Config {
             .map(|i| format!("{}=127.0.0.1:{}", i + 1, port(1, i)))
             .collect();
         let text = |value: String| toml::Value::String(value);
-        let flags = vec![
+        let mut flags = vec![
             ("broker.id".to_owned(), toml::Value::Integer(i64::from(index) + 1)),
             (
                 "broker.data_dir".to_owned(),
@@ -341,17 +341,27 @@ impl Config {
                 "listeners.http.bind".to_owned(),
                 text(format!("127.0.0.1:{}", port(2, index))),
             ),
-            // A dev cluster is for experiments, so groups do not wait for more members to join, and
-            // topics are created on demand.
-            (
-                "groups.initial_rebalance_delay_ms".to_owned(),
-                toml::Value::Integer(0),
-            ),
-            ("kafka.auto_create_topics".to_owned(), toml::Value::Boolean(true)),
         ];
+        // A dev cluster is for experiments, so groups do not wait for more members to join, and
+        // topics are created on demand.
+        let defaults = [
+            ("groups.initial_rebalance_delay_ms", toml::Value::Integer(0)),
+            ("kafka.auto_create_topics", toml::Value::Boolean(true)),
+        ];
+        let is_unset = |key: &str| std::env::var_os(variable_of(key)).is_none();
+        let others = ["sqs", "registry", "amqp", "rabbitmq_api", "peer", "http"].map(|name| format!("listeners.{name}"));
+        if let Some(key) = flags.iter().map(|(key, _)| key).chain(&others).find(|key| !is_unset(key)) {
+            let name = variable_of(key);
+            return Err(ConfigError::Malformed(format!(
+                "`tidelog dev` chooses {key} by its own flags; unset {name}, or use `tidelog server`"
+            )));
+        }
+        let defaults = defaults.into_iter().filter(|(key, _)| is_unset(key));
+        flags.extend(defaults.map(|(key, value)| (key.to_owned(), value)));
         let loaded = Self::load(&Sources {
+            file: None,
             flags,
-            ..Sources::default()
+            environment: true,
         })?;
         Ok(Self {
             brokers_in_process: brokers,
@@ -367,6 +377,11 @@ impl Config {
             ..loaded.config
         })
     }
+}
+
+/// Returns the name of the environment variable that sets a key.
+fn variable_of(key: &str) -> String {
+    format!("TIDELOG__{}", key.replace('.', "__").to_uppercase())
 }
 
 fn figment(sources: &Sources) -> Result<Figment, ConfigError> {

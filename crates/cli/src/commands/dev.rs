@@ -112,6 +112,10 @@ fn config(index: u32, flags: &Flags, port: u16, dir: &Path) -> Result<Config> {
     VERSION.clone_into(&mut config.version);
     config.schema_compiler = super::schema::compiler();
     config.sqs.disks_are_encrypted = flags.disks_are_encrypted;
+    if flags.bucket.is_none() && config.bucket.is_some() {
+        let text = "a throwaway cluster uses a bucket only with --bucket; add that flag, or unset TIDELOG__BUCKET__URL";
+        return Err(Failure::usage(text).into());
+    }
     config.bucket = flags.bucket_access.load(flags.bucket.as_deref())?;
     Ok(config)
 }
