@@ -72,6 +72,7 @@ mod tests {
             if kind == '-' { batch.emptied() } else { batch }.into_bytes()
         });
         let read = PartitionData {
+            appended: tidelog_types::AppendTimes::UNKNOWN,
             epoch_start: Offset::ZERO,
             batches: batches.collect(),
             high_watermark: Offset(high_watermark),

@@ -18,10 +18,17 @@ fn follows_names(image: &ClusterImage, queue: &QueueImage) -> bool {
 }
 
 /// Returns the queues that would read a new topic of this name.
-pub fn waiting_for<'a>(image: &'a ClusterImage, name: &'a TopicName) -> impl Iterator<Item = &'a Arc<QueueImage>> {
-    let deleted: Vec<_> = image.deleted_topics_named(name.clone()).map(|topic| topic.id).collect();
+pub fn waiting_for<'a>(
+    image: &'a ClusterImage,
+    name: &'a TopicName,
+) -> impl Iterator<Item = &'a Arc<QueueImage>> {
+    let deleted: Vec<_> = image
+        .deleted_topics_named(name.clone())
+        .map(|topic| topic.id)
+        .collect();
     image.queues.values().filter(move |queue| {
-        let has_lost = queue.extras.lost_topics.contains(name) || deleted.iter().any(|id| queue.has_topic(*id));
+        let has_lost =
+            queue.extras.lost_topics.contains(name) || deleted.iter().any(|id| queue.has_topic(*id));
         has_lost && follows_names(image, queue)
     })
 }

@@ -22,7 +22,12 @@ pub(crate) enum Purge {
 }
 
 /// Returns the changes that purge `topics` and make room for them in the purged list.
-pub(crate) fn purged(image: &ClusterImage, index: MetadataIndex, topics: &[TopicId], why: Purge) -> Vec<Change> {
+pub(crate) fn purged(
+    image: &ClusterImage,
+    index: MetadataIndex,
+    topics: &[TopicId],
+    why: Purge,
+) -> Vec<Change> {
     if image.feature_level == FeatureLevel::FIRST {
         // Brokers that support only feature level 1 do not know about the purged list.
         return topics.iter().copied().map(Change::TopicGone).collect();

@@ -18,7 +18,13 @@ impl Draft {
     /// Keeps a binding of a deleted queue if it is a subscription. Returns false otherwise.
     pub(crate) fn keep_subscription(&mut self, binding: &Binding, deleted: &QueueImage) -> bool {
         let stays = self.image.feature_level >= SEVENTH && deleted.declaration().is_none();
-        let Some(old) = self.image.routing.subscription_of(binding).filter(|_| stays).cloned() else {
+        let Some(old) = self
+            .image
+            .routing
+            .subscription_of(binding)
+            .filter(|_| stays)
+            .cloned()
+        else {
             return false;
         };
         let former = Some(FormerQueue {
@@ -26,18 +32,28 @@ impl Draft {
             name: deleted.name.clone(),
             owner: deleted.extras.creator.clone(),
         });
-        self.rewrite(&old, old.queue, &Terms { former, ..old.terms() });
+        self.rewrite(
+            &old,
+            old.queue,
+            &Terms {
+                former,
+                ..old.terms()
+            },
+        );
         true
     }
 
     /// Attaches the subscriptions that wait for a new queue, as their queue or their redrive queue.
     pub(crate) fn attach_subscriptions(&mut self, new: &QueueImage) {
         // A queue that shares its topic would give the messages to other readers too.
-        if self.image.feature_level < SEVENTH || new.declaration().is_some() || new.extras.own_topic.is_none() {
+        if self.image.feature_level < SEVENTH || new.declaration().is_some() || new.extras.own_topic.is_none()
+        {
             return;
         }
         let routing = &self.image.routing;
-        let all = routing.exchange_names(None).flat_map(|topic| routing.subscriptions(topic));
+        let all = routing
+            .exchange_names(None)
+            .flat_map(|topic| routing.subscriptions(topic));
         let waiting: Vec<_> = all.filter(|one| one.mentions(&new.name)).cloned().collect();
         for old in waiting {
             let stamp = self.image.routing.stamp(&Key::Binding(Arc::clone(&old.binding)));
@@ -80,6 +96,9 @@ impl Draft {
         };
         self.remove(key);
         let (index, binding) = (self.image.index, terms.binding(old.binding.source.clone(), queue));
-        self.extend(vec![Change::RoutingSet(Entry::Binding(binding), Stamp { index, ..stamp })]);
+        self.extend(vec![Change::RoutingSet(
+            Entry::Binding(binding),
+            Stamp { index, ..stamp },
+        )]);
     }
 }

@@ -50,7 +50,9 @@ impl<'a> Json<'a> {
     pub(crate) fn parse(text: &'a str, order: Order) -> serde_json::Result<Self> {
         read(serde_json::Deserializer::from_str(text), order).or_else(|error| {
             let whole = without_half_pairs(text).map_or(Cow::Borrowed(text), Cow::Owned);
-            let whole = Some(with_finite_numbers(&whole)).filter(|whole| whole != text).ok_or(error)?;
+            let whole = Some(with_finite_numbers(&whole))
+                .filter(|whole| whole != text)
+                .ok_or(error)?;
             read(serde_json::Deserializer::from_reader(whole.as_bytes()), order)
         })
     }

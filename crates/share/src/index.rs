@@ -144,7 +144,11 @@ impl Index {
     fn deliveries_left(&self, state: &State) -> Option<u32> {
         let limit = self.rules.delivery_limit?;
         // A release ends a record that is at the limit, so that limit has come since.
-        Some(limit.saturating_sub(state.deliveries).max(state.holder.is_none().into()))
+        Some(
+            limit
+                .saturating_sub(state.deliveries)
+                .max(state.holder.is_none().into()),
+        )
     }
 
     /// Returns the end of a record's lock or delay. A lock that has ended is followed by the

@@ -19,7 +19,9 @@ pub fn help(setting: &Setting) -> String {
             "Use `none`, or a topic, which is created with a queue of its name".to_owned()
         }
         Kind::Start => {
-            return format!("{meaning} Use `beginning`, `latest`, or an age such as -1h; needed if they have records");
+            return format!(
+                "{meaning} Use `beginning`, `latest`, or an age such as -1h; needed if they have records"
+            );
         }
         Kind::List => return format!("{meaning} Repeatable; '' empties the list"),
         Kind::Ratio | Kind::Flag | Kind::Text => return format!("{meaning} By default {default}"),

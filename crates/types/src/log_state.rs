@@ -63,7 +63,9 @@ pub const UNKNOWN_APPEND_MS: i64 = 253_402_214_400_000;
 /// The bounds on the append times of some batches, in milliseconds since 1970.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AppendTimes {
+    /// No batch was appended earlier.
     pub since_ms: Option<i64>,
+    /// No batch was appended later.
     pub until_ms: Option<i64>,
 }
 

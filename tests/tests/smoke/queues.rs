@@ -427,9 +427,14 @@ async fn times(client: &Client) -> Result<()> {
     // The producer's clock does not count, whether it is right, behind or ahead.
     for offset in [0, 2, 5] {
         let delayed = queue.inspect(offset).await?;
-        let due_ms = delayed.time_ms.filter(|_| delayed.state() == RecordState::Delayed);
+        let due_ms = delayed
+            .time_ms
+            .filter(|_| delayed.state() == RecordState::Delayed);
         let expected = now + HOUR_MS..now_ms() + HOUR_MS + 1000;
-        ensure!(due_ms.is_some_and(|due_ms| expected.contains(&due_ms)), "{delayed:?}");
+        ensure!(
+            due_ms.is_some_and(|due_ms| expected.contains(&due_ms)),
+            "{delayed:?}"
+        );
     }
     assert_eq!(queue.inspect(1).await?.state(), RecordState::Dead);
     Ok(())

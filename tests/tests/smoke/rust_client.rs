@@ -44,11 +44,18 @@ fn clusters_have_their_own_ports_and_end_when_dropped() -> Result<()> {
     ensure!(Program::at("").run_with_input(&words, "")?.status.success());
     for (name, value, cause) in [
         ("TIDELOG__DEFAULTS__PARTITIONS", "many", "partitions"),
-        ("TIDELOG__LISTENERS__SQS", "127.0.0.1:1", "TIDELOG__LISTENERS__SQS"),
+        (
+            "TIDELOG__LISTENERS__SQS",
+            "127.0.0.1:1",
+            "TIDELOG__LISTENERS__SQS",
+        ),
     ] {
         let output = Program::at("").with_env(name, value).run_with_input(&words, "")?;
         let said = tidelog_tests::program::stderr(&output).to_lowercase();
-        ensure!(!output.status.success() && said.contains(&cause.to_lowercase()), "{said}");
+        ensure!(
+            !output.status.success() && said.contains(&cause.to_lowercase()),
+            "{said}"
+        );
     }
     Ok(())
 }

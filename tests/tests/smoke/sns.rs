@@ -229,7 +229,8 @@ async fn full_queue_gives_no_other_a_duplicate(sqs: &SqsClient, tidelog: &Progra
 
     // A tool replaces both queues.
     sqs.call("CreateQueue", &json!({"QueueName": "overflow"})).await?;
-    sqs.call("DeleteQueue", &json!({"QueueUrl": url("narrow")})).await?;
+    sqs.call("DeleteQueue", &json!({"QueueUrl": url("narrow")}))
+        .await?;
     publish(sqs, "packed", "between", &[]).await?;
     sqs.call("CreateQueue", &json!({"QueueName": "narrow"})).await?;
     publish(sqs, "packed", "after", &[]).await?;

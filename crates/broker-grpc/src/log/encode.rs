@@ -280,6 +280,7 @@ mod tests {
                 fetch_offset: 5,
             };
             let fetched = PartitionData {
+                appended: tidelog_types::AppendTimes::UNKNOWN,
                 epoch_start: Offset::ZERO,
                 high_watermark: Offset(99),
                 log_start: Offset(0),

@@ -349,8 +349,14 @@ impl Config {
             ("kafka.auto_create_topics", toml::Value::Boolean(true)),
         ];
         let is_unset = |key: &str| std::env::var_os(variable_of(key)).is_none();
-        let others = ["sqs", "registry", "amqp", "rabbitmq_api", "peer", "http"].map(|name| format!("listeners.{name}"));
-        if let Some(key) = flags.iter().map(|(key, _)| key).chain(&others).find(|key| !is_unset(key)) {
+        let others = ["sqs", "registry", "amqp", "rabbitmq_api", "peer", "http"]
+            .map(|name| format!("listeners.{name}"));
+        if let Some(key) = flags
+            .iter()
+            .map(|(key, _)| key)
+            .chain(&others)
+            .find(|key| !is_unset(key))
+        {
             let name = variable_of(key);
             return Err(ConfigError::Malformed(format!(
                 "`tidelog dev` chooses {key} by its own flags; unset {name}, or use `tidelog server`"

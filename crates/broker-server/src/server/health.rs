@@ -85,7 +85,7 @@ impl Health for HealthChecker {
             }
             Some(status) if status.draining => reasons.push("shutting down".to_owned()),
             Some(status) if status.fenced || !*self.is_caught_up.borrow() => {
-                reasons.push("catching up with the metadata".to_owned())
+                reasons.push("catching up with the metadata".to_owned());
             }
             Some(_) if self.replicas.is_fenced() => {
                 reasons.push("the broker's session with the cluster has expired".to_owned());

@@ -77,7 +77,8 @@ pub(super) async fn alter(
 ) -> Result<Response, Error> {
     for _ in 0..ATTEMPTS {
         let (topic, old) = find(call, Operation::Read, name)?;
-        let deleted = || Error::invalid("the subscription's queue is deleted; create it again, or unsubscribe");
+        let deleted =
+            || Error::invalid("the subscription's queue is deleted; create it again, or unsubscribe");
         let queue = queue_with_id(&topic, old.queue).ok_or_else(deleted)?;
         let new = changed(call, (&topic, &queue), terms_of(&topic, &old), given)?;
         if store(call, &topic, old.queue, &new).await? {
@@ -185,7 +186,9 @@ fn find(
     name: &SubscriptionName,
 ) -> Result<(SnsTopic, Arc<Subscription>), Error> {
     let (id, topic) = (queue_id(name)?, topics::find(call, operation, &name.topic)?);
-    let found = topic.subscription(id).filter(|own| topic.shows(&call.caller, own.queue));
+    let found = topic
+        .subscription(id)
+        .filter(|own| topic.shows(&call.caller, own.queue));
     let subscription = found.cloned().ok_or_else(|| {
         let text = format!(
             "topic \"{}\" has no such subscription; subscribe the queue again",

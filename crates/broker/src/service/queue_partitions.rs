@@ -95,7 +95,12 @@ impl QueuePartitions {
     }
 
     /// Like [`Self::check_growth`], for a new topic that the queues of a deleted one will read.
-    pub(super) fn check_namesake(&self, caller: &Caller, name: &TopicName, total: usize) -> Result<(), Refusal> {
+    pub(super) fn check_namesake(
+        &self,
+        caller: &Caller,
+        name: &TopicName,
+        total: usize,
+    ) -> Result<(), Refusal> {
         let image = self.image();
         self.check_gain(caller, (name, total), namesakes::waiting_for(&image, name))
     }
@@ -112,7 +117,8 @@ impl QueuePartitions {
             .map(|before| counted(before + added) - counted(before))
             .sum();
         let checked = self.check(caller.as_owner().as_ref().map(|owner| &owner.user), more);
-        checked.map_err(|full| full.context(format!("the queues of topic {topic} need {more} more partitions")))
+        checked
+            .map_err(|full| full.context(format!("the queues of topic {topic} need {more} more partitions")))
     }
 
     fn check(&self, user: Option<&UserName>, more: usize) -> Result<(), Refusal> {

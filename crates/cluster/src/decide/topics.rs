@@ -115,7 +115,11 @@ pub(super) fn create(image: &ClusterImage, create: &CreateTopic) -> Decision {
 pub(super) fn create_for_queues(image: &ClusterImage, topic: &CreateTopic) -> Decision {
     let (mut changes, output) = create(image, topic)?;
     if !changes.is_empty() {
-        changes.extend(crate::namesakes::after_creation(image, &topic.name, topic.topic_id));
+        changes.extend(crate::namesakes::after_creation(
+            image,
+            &topic.name,
+            topic.topic_id,
+        ));
     }
     Ok((changes, output))
 }

@@ -93,7 +93,9 @@ impl Binding {
             .map(|(name, wanted)| {
                 headers.get(name).is_some_and(|value| match (wanted, value) {
                     (Value::Void, _) => true,
-                    (Value::Text(one) | Value::Bytes(one), Value::Text(other) | Value::Bytes(other)) => one == other,
+                    (Value::Text(one) | Value::Bytes(one), Value::Text(other) | Value::Bytes(other)) => {
+                        one == other
+                    }
                     _ => value == wanted,
                 })
             });

@@ -42,7 +42,11 @@ impl NamePattern {
 
     fn within(text: &str, max_bytes: usize) -> Option<Self> {
         (text.len() <= MAX_TEXT_BYTES).then_some(())?;
-        let source = if needs_translation(text) { &translate(text) } else { text };
+        let source = if needs_translation(text) {
+            &translate(text)
+        } else {
+            text
+        };
         let (wanted, unwanted) = match source.strip_prefix("^(?!") {
             None => (compile(source, max_bytes)?, None),
             Some(rest) => {
@@ -72,7 +76,9 @@ impl NamePattern {
 }
 
 fn needs_translation(text: &str) -> bool {
-    let plain = text.strip_prefix("^(?!").map_or_else(|| text.to_owned(), |rest| format!("({rest}"));
+    let plain = text
+        .strip_prefix("^(?!")
+        .map_or_else(|| text.to_owned(), |rest| format!("({rest}"));
     syntax::parse_with(&plain, &bytes()).is_err()
 }
 
@@ -96,7 +102,8 @@ fn translate(text: &str) -> String {
                 }
                 // A class cannot begin a range, so a dash behind one is a dash.
                 let rest = chars.as_str();
-                if is_in_class && "dDwWsS".contains(next) && rest.starts_with('-') && !rest.starts_with("-]") {
+                if is_in_class && "dDwWsS".contains(next) && rest.starts_with('-') && !rest.starts_with("-]")
+                {
                     chars.next();
                     translated.push_str(r"\-");
                 }
@@ -183,7 +190,15 @@ mod tests {
 
     #[test]
     fn costly_or_unsupported_pattern_is_refused() {
-        for pattern in ["(", r"(a)\1", "^(?!a)b|c", "a.{30}$", r"\<a", "[a&&b]", "(a{999}){999}"] {
+        for pattern in [
+            "(",
+            r"(a)\1",
+            "^(?!a)b|c",
+            "a.{30}$",
+            r"\<a",
+            "[a&&b]",
+            "(a{999}){999}",
+        ] {
             assert_eq!(NamePattern::new(pattern), None, "{pattern}");
         }
     }

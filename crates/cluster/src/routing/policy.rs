@@ -156,9 +156,10 @@ impl Policy {
                 "the pattern '{}' is malformed, or too costly to match",
                 quoted(text)
             );
-            Refusal::new(ErrorCode::InvalidConfig, text)
-                .with_advice("use a short regular expression, with no look-around except a leading ^(?!…). Write < and > \
-                     without a backslash, and [, && and ~~ within brackets with one")
+            Refusal::new(ErrorCode::InvalidConfig, text).with_advice(
+                "use a short regular expression, with no look-around except a leading ^(?!…). Write < and > \
+                     without a backslash, and [, && and ~~ within brackets with one",
+            )
         })
     }
 

@@ -66,7 +66,10 @@ impl Terms {
             (REDRIVE_ID, redrive.map(|(_, id)| id.0.to_string())),
             (FORMER_ID, former.map(|own| own.id.0.to_string())),
             (FORMER_NAME, former.map(|own| own.name.to_string())),
-            (FORMER_OWNER, former.and_then(|own| Some(own.owner.as_ref()?.to_string()))),
+            (
+                FORMER_OWNER,
+                former.and_then(|own| Some(own.owner.as_ref()?.to_string())),
+            ),
         ];
         let given = arguments.into_iter();
         let given = given.filter_map(|(name, text)| Some((name.to_owned(), Value::Text(text?.into()))));
@@ -138,7 +141,9 @@ impl Subscription {
 
     /// True if its deleted queue, or its redrive queue, had this name.
     pub(crate) fn mentions(&self, name: &GroupId) -> bool {
-        [FORMER_NAME, REDRIVE_NAME].map(|key| self.text(key)).contains(&Some(name.as_str()))
+        [FORMER_NAME, REDRIVE_NAME]
+            .map(|key| self.text(key))
+            .contains(&Some(name.as_str()))
     }
 
     pub fn terms(&self) -> Terms {

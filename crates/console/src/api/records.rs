@@ -78,7 +78,11 @@ pub(super) async fn list(
         }
         let is_idle = page.records.is_empty() && page.single.is_none() && remaining == 0;
         // A caller asks again at once for a partition without a leader.
-        let wait = parameters.wait.max(if scan.gaps.is_incomplete() { 2 * POLL } else { Duration::ZERO });
+        let wait = parameters.wait.max(if scan.gaps.is_incomplete() {
+            2 * POLL
+        } else {
+            Duration::ZERO
+        });
         if is_idle && !scan.gaps.is_passing() && began.elapsed() + POLL < wait {
             // A time that no record has reached yet is not a place in the log.
             if searched_records > 0 || !matches!(parameters.start, Start::At(Position::Time(_))) {
@@ -94,7 +98,10 @@ pub(super) async fn list(
         }
         let mut rest = json!(scan.gaps);
         (rest["before"], rest["after"]) = (before.into(), after.into());
-        (rest["more"], rest["remaining"]) = ((remaining > 0 || scan.gaps.is_incomplete()).into(), remaining.into());
+        (rest["more"], rest["remaining"]) = (
+            (remaining > 0 || scan.gaps.is_incomplete()).into(),
+            remaining.into(),
+        );
         if !parameters.filters.is_empty() {
             rest["searched"] =
                 json!({"records": searched_records, "bytes": searched_bytes, "reached": page.reached_ms});

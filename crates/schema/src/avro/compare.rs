@@ -49,9 +49,15 @@ impl<'a> Resolution<'a> {
         if let Some((own, written)) = reader.logical.zip(writer.logical)
             && own.meaning() != written.meaning()
         {
-            return self.judge.find("Keep its type, and add a new field instead", |direction| {
-                format!("{} {}", named(place), direction.change(own.meaning(), written.meaning()))
-            });
+            return self
+                .judge
+                .find("Keep its type, and add a new field instead", |direction| {
+                    format!(
+                        "{} {}",
+                        named(place),
+                        direction.change(own.meaning(), written.meaning())
+                    )
+                });
         }
         match (&reader.kind, &writer.kind) {
             (_, Kind::Union(branches)) => self.once(pair, |this| {

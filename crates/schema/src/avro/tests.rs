@@ -294,9 +294,17 @@ fn resolution_follows_the_specification() {
     for (old, new, finding) in [
         (r#""int""#, r#""double""#, ""),
         (r#""long""#, &time("millis"), ""),
-        (&time("millis"), &time("micros"), "the field Order.a changes from timestamp-millis to timestamp-micros"),
+        (
+            &time("millis"),
+            &time("micros"),
+            "the field Order.a changes from timestamp-millis to timestamp-micros",
+        ),
         (&decimal(9, 2), &decimal(12, 2), ""),
-        (&decimal(9, 2), &decimal(9, 4), "the field Order.a changes from a decimal of scale 2 to a decimal of scale 4"),
+        (
+            &decimal(9, 2),
+            &decimal(9, 4),
+            "the field Order.a changes from a decimal of scale 2 to a decimal of scale 4",
+        ),
         (r#""string""#, r#"["null","bytes"]"#, ""),
         (
             r#""long""#,

@@ -44,7 +44,9 @@ pub(crate) fn compile(
     check_nesting(&text)?;
     let parsed = File::from_source(OWN_NAME, &text).map_err(explain)?;
     if without_comments(&text).trim().is_empty() {
-        return Err(SchemaError::new("the text is empty; check that you have named the right file"));
+        return Err(SchemaError::new(
+            "the text is empty; check that you have named the right file",
+        ));
     }
     // The parser sets the option of a hidden entry itself. That of a declared one is still text.
     let mut hidden = HashSet::new();

@@ -40,7 +40,9 @@ impl Builder<'_> {
             let longest = old.spared.map_or(old.time_to_live, |spared| spared.time_to_live);
             new.shortens = old.shortens;
             if lifetime(new.time_to_live) >= lifetime(old.time_to_live) {
-                new.spared = old.spared.filter(|_| lifetime(longest) > lifetime(new.time_to_live));
+                new.spared = old
+                    .spared
+                    .filter(|_| lifetime(longest) > lifetime(new.time_to_live));
             } else if is_by_policy {
                 new.spared = Some(Spared {
                     before_ms: at.now.wall_ms,

@@ -47,8 +47,21 @@ impl SnsTopic {
 
     /// Returns the name of a queue, which may be deleted if it has a subscription.
     pub fn queue_name(&self, id: QueueId) -> Option<GroupId> {
-        let former = || Some(self.image.routing.subscription(&self.name, id)?.terms().former?.name);
-        self.image.queues.get(&id).map(|queue| queue.name.clone()).or_else(former)
+        let former = || {
+            Some(
+                self.image
+                    .routing
+                    .subscription(&self.name, id)?
+                    .terms()
+                    .former?
+                    .name,
+            )
+        };
+        self.image
+            .queues
+            .get(&id)
+            .map(|queue| queue.name.clone())
+            .or_else(former)
     }
 
     /// True if the caller may see a queue's subscription.
@@ -61,7 +74,9 @@ impl SnsTopic {
     }
 
     fn find_queue(&self, caller: &Caller, name: &str) -> Result<Option<Destination>, Refusal> {
-        find_queue(&self.image, &Vhost::default(), name, &|need| caller.authorize_publish(need))
+        find_queue(&self.image, &Vhost::default(), name, &|need| {
+            caller.authorize_publish(need)
+        })
     }
 
     /// Checks the right to write to a queue, and finds it.

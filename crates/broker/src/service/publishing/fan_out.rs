@@ -119,7 +119,11 @@ impl Publisher {
         let (mut refused, mut forms) = (BTreeMap::new(), BTreeMap::<_, Vec<_>>::new());
         for receiver @ (id, is_raw) in receivers {
             let deleted = || Refusal::new(ErrorCode::GroupIdNotFound, "its queue is deleted");
-            match image.live_queue(id).ok_or_else(deleted).and_then(|queue| StoredTarget::of(image, queue)) {
+            match image
+                .live_queue(id)
+                .ok_or_else(deleted)
+                .and_then(|queue| StoredTarget::of(image, queue))
+            {
                 // An envelope has no headers, so a queue's own filter is a mistake there.
                 Ok(target) => forms
                     .entry(message.form(&target.queue, is_raw))

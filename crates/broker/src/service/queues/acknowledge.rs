@@ -211,7 +211,12 @@ impl QueueService {
                 }
             }
             Outcome::Renew { lock } => check_lock(*lock)?,
-            Outcome::Accept | Outcome::Delete | Outcome::Requeue | Outcome::Unused | Outcome::Unread | Outcome::Missing => {}
+            Outcome::Accept
+            | Outcome::Delete
+            | Outcome::Requeue
+            | Outcome::Unused
+            | Outcome::Unread
+            | Outcome::Missing => {}
         }
         Ok(one)
     }

@@ -237,15 +237,24 @@ impl QueueService {
         let all = join_all(topics.iter().map(|topic| self.shared.leaders.bounds(topic))).await;
         for (topic, bounds) in topics.iter().zip(all) {
             let refusal = |code, why: &str| {
-                let text = format!("cannot create queue \"{name}\", because topic {} {why}", topic.name);
+                let text = format!(
+                    "cannot create queue \"{name}\", because topic {} {why}",
+                    topic.name
+                );
                 Refusal::new(code, text)
             };
-            if bounds.iter().flatten().any(|one| one.log_start < one.high_watermark) {
+            if bounds
+                .iter()
+                .flatten()
+                .any(|one| one.log_start < one.high_watermark)
+            {
                 return Err(refusal(ErrorCode::InvalidConfig, "already has records").with_advice(choose));
             }
             if bounds.iter().any(Option::is_none) {
                 let why = "may have records in a partition whose leader does not answer";
-                return Err(refusal(ErrorCode::LeaderNotAvailable, why).with_advice(format!("retry, or {choose}")));
+                return Err(
+                    refusal(ErrorCode::LeaderNotAvailable, why).with_advice(format!("retry, or {choose}"))
+                );
             }
         }
         configs.insert(START.to_owned(), "earliest".to_owned());

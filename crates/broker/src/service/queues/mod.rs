@@ -250,8 +250,8 @@ fn in_partition(image: &ClusterImage, partition: TopicIdPartition, hindrance: Hi
 /// Returns a hindrance if a topic of the queue is deleted and cannot be restored. The queue's
 /// coordinator has dropped all about it.
 fn lost_topic(image: &ClusterImage, queue: &QueueImage) -> Option<Hindrance> {
-    let has_lost = topics_of(image, queue).count() < queue.topics.len().max(1)
-        || !queue.extras.lost_topics.is_empty();
+    let has_lost =
+        topics_of(image, queue).count() < queue.topics.len().max(1) || !queue.extras.lost_topics.is_empty();
     (has_lost && !queue.follows_members).then_some(Hindrance::TopicLost)
 }
 

@@ -16,7 +16,9 @@ use tidelog_types::{LeaderEpoch, Offset};
 use super::parts::{
     duration, ms, partition_from, partition_to, position_from, position_to, range_from, range_to,
 };
-use crate::share::codec::{cause_from, cause_to, disposition_from, disposition_to, filter_from, filter_to, spared_from, spared_to};
+use crate::share::codec::{
+    cause_from, cause_to, disposition_from, disposition_to, filter_from, filter_to, spared_from, spared_to,
+};
 
 pub(super) fn to(reply: Reply) -> Wire {
     match reply {

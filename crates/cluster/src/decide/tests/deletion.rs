@@ -199,7 +199,10 @@ fn only_a_deletion_at_once_erases_the_history() {
         log.apply(delete(1)).unwrap();
         log.apply(command).unwrap();
         let bucket = &log.image.bucket;
-        assert_eq!((bucket.purged_partitions, bucket.spared_topics.len() as u64), (erased, 1 - erased));
+        assert_eq!(
+            (bucket.purged_partitions, bucket.spared_topics.len() as u64),
+            (erased, 1 - erased)
+        );
         assert!(log.image.is_purged(topic_id(1)) && log.image.must_erase(topic_id(1)));
     }
 }
