@@ -16,6 +16,8 @@ use std::ops::Range;
 use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{LeaderEpoch, Offset};
 
+use crate::ranges;
+
 /// Maximum number of separate marked ranges per partition. At this limit the partition delivers no
 /// more records until the application marks its oldest unmarked record.
 pub const MAX_RANGES: usize = 100_000;
@@ -41,8 +43,10 @@ pub struct Marks {
     is_start_uncommitted: bool,
     /// Set by a seek backwards that waits for tasks: from its offset to the furthest `handed`.
     replay: Option<Range<Offset>>,
-    /// The end of the last range that an earlier owner has finished.
-    inherited_end: Offset,
+    /// The ranges that an earlier owner has finished, as far as they lie beyond `handed`.
+    inherited: VecDeque<Range<Offset>>,
+    /// The highest leader epoch of their records.
+    inherited_epoch: LeaderEpoch,
 }
 
 /// An offset that may be committed.
@@ -66,25 +70,17 @@ impl Marks {
             committed: start,
             is_start_uncommitted: false,
             replay: None,
-            inherited_end: start,
+            inherited: VecDeque::new(),
+            inherited_epoch: LeaderEpoch(0),
         }
     }
 
-    /// Counts as finished the ranges that an earlier owner has committed beyond the start.
-    pub fn inherit(&mut self, ranges: impl IntoIterator<Item = Range<Offset>>) {
-        for range in ranges {
-            self.inherited_end = self.inherited_end.max(range.end);
-            self.insert(range.start, range.end);
+    /// Takes the ranges that an earlier owner has committed with the start offset. Each of their
+    /// records counts as finished only once it is read, because the log may have lost it since.
+    pub fn inherit(&mut self, metadata: &str) {
+        if let Some((epoch, ranges)) = ranges::decode(self.frontier, metadata) {
+            (self.inherited_epoch, self.inherited) = (epoch, ranges.into());
         }
-    }
-
-    /// True if an earlier owner has finished this record, which is not delivered yet.
-    pub fn is_inherited(&self, offset: Offset) -> bool {
-        let is_ahead = || {
-            let before = self.ahead.range(..=offset).next_back();
-            before.is_some_and(|(_, end)| offset < *end)
-        };
-        offset < self.inherited_end && (offset < self.frontier || is_ahead())
     }
 
     /// Returns the offset of the first record that is not finished.
@@ -92,15 +88,21 @@ impl Marks {
         self.frontier
     }
 
-    /// Returns the finished ranges beyond the frontier, in order.
-    pub fn ahead(&self) -> impl Iterator<Item = Range<Offset>> {
-        self.ahead.iter().map(|(start, end)| *start..*end)
+    /// Returns the metadata for a commit of `offset`, which lists the finished records behind it.
+    pub fn metadata_at(&self, offset: Offset) -> String {
+        let epoch = match self.epochs.back().filter(|_| self.inherited.is_empty()) {
+            Some((_, epoch)) => *epoch,
+            None => self.inherited_epoch,
+        };
+        let own = self.ahead.iter().map(|(start, end)| *start..*end);
+        ranges::encode(offset, epoch, own.chain(self.inherited.iter().cloned()))
     }
 
     /// Returns the number of delivered records that are not marked.
     pub fn unmarked_count(&self) -> u64 {
-        let below_handed = |range: Range<Offset>| range.end.min(self.handed).0.saturating_sub(range.start.0);
-        self.handed.0.saturating_sub(self.frontier.0) - self.ahead().map(below_handed).sum::<u64>()
+        let below_handed =
+            |(start, end): (&Offset, &Offset)| end.0.min(self.handed.0).saturating_sub(start.0);
+        self.handed.0.saturating_sub(self.frontier.0) - self.ahead.iter().map(below_handed).sum::<u64>()
     }
 
     /// Makes the consumer's next commit include the start offset, even if no record is marked.
@@ -127,8 +129,8 @@ impl Marks {
     }
 
     /// Records that the record at `offset` was delivered to the application. Offsets must increase
-    /// from call to call.
-    pub fn handed_out(&mut self, offset: Offset, epoch: LeaderEpoch) {
+    /// from call to call. Returns true if an earlier owner has finished it, so it must be left out.
+    pub fn handed_out(&mut self, offset: Offset, epoch: LeaderEpoch) -> bool {
         debug_assert!(offset >= self.handed, "offsets must be delivered in order");
         if offset > self.handed {
             self.insert(self.handed, offset);
@@ -137,6 +139,30 @@ impl Marks {
         if self.epochs.back().is_none_or(|(_, known)| *known != epoch) {
             self.epochs.push_back((offset, epoch));
         }
+        if self.inherited.is_empty() {
+            return false;
+        }
+        if epoch > self.inherited_epoch {
+            self.inherited.clear();
+        }
+        let is_finished = self.inherited.iter().find(|range| offset < range.end);
+        let is_finished = is_finished.is_some_and(|range| range.start <= offset);
+        if is_finished {
+            self.mark(offset);
+        }
+        self.pass_inherited();
+        is_finished
+    }
+
+    fn pass_inherited(&mut self) {
+        while self
+            .inherited
+            .pop_front_if(|range| range.end <= self.handed)
+            .is_some()
+        {}
+        if let Some(first) = self.inherited.front_mut() {
+            first.start = first.start.max(self.handed);
+        }
     }
 
     /// Records that there is no record between the last delivered record and `offset`.
@@ -144,6 +170,7 @@ impl Marks {
         if offset > self.handed {
             self.insert(self.handed, offset);
             self.handed = offset;
+            self.pass_inherited();
         }
     }
 
@@ -179,6 +206,7 @@ impl Marks {
             *start < offset
         });
         self.epochs.retain(|(from, _)| *from < offset);
+        self.inherited.clear();
         true
     }
 

@@ -126,7 +126,7 @@ async fn bad_record_blocks_its_key_until_the_program_chooses_otherwise() -> Resu
     );
     assert_eq!(
         committed(&client, "payment").await?,
-        [(1, "tidelog:1:1:1+1,1+1".into())]
+        [(1, "tidelog:1:1:0:1+1,1+1".into())]
     );
 
     let stopping = runner().give_up(GiveUp::Stop);

@@ -4,7 +4,6 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidelog_member::ranges;
 use tidelog_types::{ErrorCode, Isolation, LeaderEpoch, Offset};
 use tokio::time::Instant;
 
@@ -182,8 +181,8 @@ impl LookupResult {
                 slots.on_lookup_result(target.slot, target.lookup, offset, epoch);
                 if inherits {
                     slots.with(target.slot, |slot| {
-                        slot.marks.inherit(ranges::decode(offset, &metadata));
-                        slot.committed_metadata = ranges::encode(offset, slot.marks.ahead());
+                        slot.marks.inherit(&metadata);
+                        slot.committed_metadata = slot.marks.metadata_at(offset);
                     });
                 }
             }

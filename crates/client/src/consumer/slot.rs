@@ -415,10 +415,9 @@ impl Slot {
                 }
             };
             let is_new = record.offset >= self.position;
-            let is_wanted = is_new && !self.marks.is_inherited(record.offset);
+            let is_wanted = is_new && !self.marks.handed_out(record.offset, epoch);
             if is_new {
                 self.position = record.offset.next();
-                self.marks.handed_out(record.offset, epoch);
             }
             self.pass_finished();
             if is_wanted {

@@ -18,7 +18,6 @@ use crate::record::ConsumedRecord;
 use crate::wire::session::AssignedPartition;
 use tidelog_member::covers::Inputs;
 use tidelog_member::marks::Committable;
-use tidelog_member::ranges;
 
 /// Size at which no further record is handed out in the same call. Prefetching counts compressed
 /// bytes, so it does not bound this.
@@ -575,7 +574,7 @@ impl Slots {
     pub(super) fn metadata_at(&self, slot: &Slot, offset: Offset) -> String {
         match self.metadata {
             CommitMetadata::Empty => String::new(),
-            CommitMetadata::Ranges => ranges::encode(offset, slot.marks.ahead()),
+            CommitMetadata::Ranges => slot.marks.metadata_at(offset),
             CommitMetadata::FromStore => FROM_STORE.to_owned(),
         }
     }

@@ -108,13 +108,27 @@ proptest! {
 #[test]
 fn inherited_ranges_are_finished_and_committed_again() {
     let mut marks = Marks::from(Offset(10));
-    marks.inherit([Offset(11)..Offset(13), Offset(15)..Offset(16)]);
-    let inherited: Vec<_> = (10..17).filter(|at| marks.is_inherited(Offset(*at))).collect();
-    assert_eq!(inherited, [11, 12, 15]);
-    marks.handed_out(Offset(10), EPOCH);
+    marks.inherit("tidelog:1:10:3:1+2,2+1");
+    let epoch = LeaderEpoch(3);
+    assert_eq!(
+        [10, 11].map(|at| marks.handed_out(Offset(at), epoch)),
+        [false, true]
+    );
     assert_eq!((marks.unmarked_count(), marks.is_settled()), (1, false));
     marks.mark(Offset(10));
-    assert_eq!((committable(&marks), marks.is_settled()), (Some(13), true));
-    assert_eq!(marks.ahead().collect::<Vec<_>>(), [Offset(15)..Offset(16)]);
-    assert!(marks.is_inherited(Offset(12)) && !marks.is_inherited(Offset(13)));
+    assert_eq!((committable(&marks), marks.is_settled()), (Some(12), true));
+    assert_eq!(marks.metadata_at(Offset(12)), "tidelog:1:12:3:0+1,2+1");
+    let finished = [12, 13, 15, 16].map(|at| marks.handed_out(Offset(at), epoch));
+    assert_eq!(finished, [true, false, true, false]);
+}
+
+#[test]
+fn new_records_at_inherited_offsets_are_not_finished() {
+    let mut marks = Marks::from(Offset(10));
+    marks.inherit("tidelog:1:10:3:1+100");
+    assert!(!marks.handed_out(Offset(10), LeaderEpoch(3)));
+    marks.mark(Offset(10));
+    assert_eq!(committable(&marks), Some(11));
+    assert!(!marks.handed_out(Offset(11), LeaderEpoch(4)));
+    assert_eq!(marks.metadata_at(Offset(11)), "");
 }

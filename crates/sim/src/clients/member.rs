@@ -21,7 +21,6 @@ use tidelog_types::{ErrorCode, GroupId, LeaderEpoch, Offset, Refusal, TopicIdPar
 
 use self::handlers::Handlers;
 use super::leaders::{Leaders, PendingRequest};
-use super::reader::records_of;
 use crate::broker::partition_of;
 use crate::config::MEMBERS_GROUP;
 use crate::context::Context;
@@ -581,7 +580,7 @@ impl Member {
             return;
         };
         if self.handlers.is_some() {
-            let ranges = ranges::decode(offset, &metadata);
+            let ranges = ranges::decode(offset, &metadata).map_or_default(|(_, ranges)| ranges);
             context.record_of_handlers(HandlerEvent::Committing(id, offset, ranges));
         }
         let request = Request(context.fresh());
@@ -648,13 +647,16 @@ impl Member {
             } => {
                 owned.epoch = owned.epoch.max(Some(leader_epoch));
                 let from = owned.position.unwrap_or(next);
-                let records = records_of(&batches).filter(|record| record.offset >= from);
+                let records = batches.iter().flat_map(|batch| {
+                    let new = batch.entry.records().filter(|record| record.offset >= from);
+                    new.map(|record| (record, batch.entry.leader_epoch))
+                });
                 if let Some(handlers) = &mut self.handlers {
-                    let fetched = (records, leader_epoch, next.max(from));
+                    let fetched = (records, next.max(from));
                     owned.position = Some(handlers.admit(&member, id, fetched, context));
                     return;
                 }
-                for record in records {
+                for (record, _) in records {
                     context.record(EventKind::Delivered {
                         group: Self::group(),
                         member: member.clone(),

@@ -8,7 +8,6 @@ use tidelog_history::EventKind;
 use tidelog_history::event::{Name, ReadRecord};
 use tidelog_history::handler_event::{HandlerEvent, Lane};
 use tidelog_member::marks::Marks;
-use tidelog_member::ranges;
 use tidelog_member::reconcile::steps;
 use tidelog_member::scheduler::{Job, Order, Outcome, Scheduler, Settings, Turn};
 use tidelog_types::{LeaderEpoch, Offset, TopicIdPartition};
@@ -56,7 +55,7 @@ impl Handlers {
     /// Begins a partition at a commit.
     pub(super) fn begin(&mut self, id: TopicIdPartition, offset: Offset, metadata: &str) {
         let mut marks = Marks::from(offset);
-        marks.inherit(ranges::decode(offset, metadata));
+        marks.inherit(metadata);
         self.marks.insert(id, marks);
         self.scheduler.set_partition_count(self.marks.len());
     }
@@ -78,7 +77,7 @@ impl Handlers {
     pub(super) fn committable(&self, id: TopicIdPartition) -> Option<Commit> {
         let marks = self.marks.get(&id)?;
         let offset = marks.at_frontier().offset;
-        Some((offset, ranges::encode(offset, marks.ahead())))
+        Some((offset, marks.metadata_at(offset)))
     }
 
     pub(super) fn skip_to(&mut self, id: TopicIdPartition, offset: Offset) {
@@ -92,14 +91,12 @@ impl Handlers {
         &mut self,
         member: &Name,
         partition: TopicIdPartition,
-        (records, epoch, next): (impl Iterator<Item = ReadRecord>, LeaderEpoch, Offset),
+        (records, next): (impl Iterator<Item = (ReadRecord, LeaderEpoch)>, Offset),
         context: &mut Context,
     ) -> Offset {
         let marks = self.marks.get_mut(&partition).expect("a fetch follows the start");
-        for ReadRecord { offset, value } in records {
-            let is_inherited = marks.is_inherited(offset);
-            marks.handed_out(offset, epoch);
-            if is_inherited {
+        for (ReadRecord { offset, value }, epoch) in records {
+            if marks.handed_out(offset, epoch) {
                 context.history.stats.inherited_records += 1;
                 continue;
             }
