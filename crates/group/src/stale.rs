@@ -6,11 +6,13 @@
 //! there as out of range, and answers the following lookup of the end with the log start. The
 //! coordinator ignores a commit of that position.
 //!
-//! Several programs may be one reader, so each connection counts. The positions are withdrawn at
-//! all brokers once as many connections have started elsewhere, or a group has sent the reader one
-//! of them as its own offset.
+//! A client without leader epochs may have dropped the records that it had fetched, so each of its
+//! first fetches up to that position is refused, unless a lookup or its group has named the offset.
+//!
+//! Several programs may be one reader, so each connection counts. An exact position ends once as
+//! many connections have started, and a range once as many were refused and have started again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -34,20 +36,20 @@ pub struct StalePosition {
     pub topic: TopicName,
     pub topic_id: TopicId,
     pub partition: PartitionIndex,
-    /// 0 withdraws all of the reader's positions in this partition.
     pub offset: Offset,
-    /// The port of the reader's connection.
-    pub port: u16,
+    /// The port of the reader's connection. `None` says that `offset` is valid in the new topic, or
+    /// with the offset 0 that all of the reader's connections have started there.
+    pub port: Option<u16>,
 }
 
 impl StalePosition {
-    pub fn withdrawal(topic: &TopicImage, partition: PartitionIndex) -> Self {
+    pub fn valid(topic: &TopicImage, partition: PartitionIndex, offset: Offset) -> Self {
         Self {
             topic: topic.name.clone(),
             topic_id: topic.id,
             partition,
-            offset: Offset::ZERO,
-            port: 0,
+            offset,
+            port: None,
         }
     }
 }
@@ -56,7 +58,7 @@ impl StalePosition {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict {
     Serve,
-    /// The fetch is served, and the reader's positions must be withdrawn.
+    /// The fetch is served, and all brokers must learn that the reader has started.
     Withdraw,
     /// The fetch gets OFFSET_OUT_OF_RANGE.
     Refuse,
@@ -68,23 +70,62 @@ struct Entry {
     noted: Duration,
     /// The position of each connection to the deleted topic's leader.
     offsets: BTreeMap<u16, Offset>,
-    /// The connections to the new leader, each with true if it has started.
-    ports: BTreeMap<u16, bool>,
+    /// The connections to the new leader.
+    ports: BTreeMap<u16, Port>,
+    /// See [`StalePosition::port`].
+    valid: BTreeSet<Offset>,
+}
+
+#[derive(Debug, Default)]
+struct Port {
+    was_refused: bool,
+    /// The result of its last lookup.
+    found: Option<Offset>,
+    /// The offset of its last fetch that was served.
+    fetched: Option<Offset>,
 }
 
 impl Entry {
-    fn has(&self, offset: Offset) -> bool {
+    fn is_noted(&self, offset: Offset) -> bool {
         self.offsets.values().any(|own| *own == offset)
     }
 
-    fn is_over(&self) -> bool {
-        self.ports.values().filter(|has_started| **has_started).count() >= self.offsets.len()
+    fn have_all_started(&self, counts: fn(&Port) -> bool) -> bool {
+        let started = self
+            .ports
+            .values()
+            .filter(|port| port.fetched.is_some() && counts(port));
+        started.count() >= self.offsets.len()
     }
 
-    fn set(&mut self, port: u16, has_started: bool) {
-        if self.ports.len() < 2 * MAX_CONNECTIONS || self.ports.contains_key(&port) {
-            self.ports.insert(port, has_started);
-        }
+    fn has(&self, offset: Offset) -> bool {
+        let is_over = self.valid.contains(&Offset::ZERO) || self.have_all_started(|_| true);
+        self.is_noted(offset) && !self.valid.contains(&offset) && !is_over
+    }
+
+    fn covers(&self, offset: Offset) -> bool {
+        offset > Offset::ZERO
+            && self.offsets.values().any(|own| offset <= *own)
+            && !self.valid.contains(&offset)
+            && !self.have_all_started(|port| port.was_refused)
+    }
+
+    /// True if a connection has this offset from the new topic. A client may look it up on another
+    /// connection, or connect again, but an offset that equals a stale one needs more proof.
+    fn explains(&self, port: u16, offset: Offset) -> bool {
+        let (own, at) = (self.ports.get(&port), Some(offset));
+        let is_new = !self.is_noted(offset);
+        let trusts_lookups = is_new || own.is_some_and(|own| own.was_refused);
+        own.is_some_and(|own| own.fetched.is_some() || own.found == at)
+            || self
+                .ports
+                .values()
+                .any(|other| (trusts_lookups && other.found == at) || (is_new && other.fetched == at))
+    }
+
+    fn port(&mut self, port: u16) -> Option<&mut Port> {
+        let fits = self.ports.len() < 2 * MAX_CONNECTIONS || self.ports.contains_key(&port);
+        fits.then(|| self.ports.entry(port).or_default())
     }
 }
 
@@ -144,24 +185,31 @@ impl StalePositions {
         let own = self.readers.entry(Arc::clone(reader)).or_default();
         positions.retain(|position| {
             let key = (position.topic.clone(), position.partition);
-            if position.offset == Offset::ZERO {
-                return own.remove(&key).is_some();
-            }
+            let Some(port) = position.port else {
+                let entry = own
+                    .get_mut(&key)
+                    .filter(|entry| entry.topic_id != position.topic_id);
+                return entry.is_some_and(|entry| {
+                    if entry.valid.len() >= MAX_CONNECTIONS {
+                        entry.offsets.clear();
+                    }
+                    entry.valid.len() <= MAX_CONNECTIONS && entry.valid.insert(position.offset)
+                });
+            };
             if own.get(&key).is_none_or(|old| old.topic_id != position.topic_id) {
                 let entry = Entry {
                     topic_id: position.topic_id,
                     noted: now,
                     offsets: BTreeMap::new(),
                     ports: BTreeMap::new(),
+                    valid: BTreeSet::new(),
                 };
                 self.count += usize::from(own.insert(key.clone(), entry).is_none());
             }
             let offsets = own.get_mut(&key).map(|entry| &mut entry.offsets);
             offsets
                 .filter(|offsets| offsets.len() < MAX_CONNECTIONS)
-                .is_some_and(|offsets| {
-                    offsets.insert(position.port, position.offset) != Some(position.offset)
-                })
+                .is_some_and(|offsets| offsets.insert(port, position.offset) != Some(position.offset))
         });
         if own.is_empty() {
             self.readers.remove(reader);
@@ -171,44 +219,59 @@ impl StalePositions {
     fn entry(&mut self, visit: Visit<'_>) -> Option<&mut Entry> {
         let own = self.readers.get_mut(visit.reader)?;
         own.get_mut(&(visit.topic.name.clone(), visit.partition))
-            .filter(|entry| {
-                entry.topic_id != visit.topic.id
-                    && !entry.is_over()
-                    && !mutant::is_on(Mutant::KeepStalePosition)
-            })
+            .filter(|entry| entry.topic_id != visit.topic.id && !mutant::is_on(Mutant::KeepStalePosition))
     }
 
-    /// Notes a fetch.
-    pub fn fetched(&mut self, visit: Visit<'_>, offset: Offset) -> Verdict {
+    /// Notes a fetch. `has_epochs` is true if the client sends leader epochs.
+    pub fn fetched(&mut self, visit: Visit<'_>, offset: Offset, has_epochs: bool) -> Verdict {
         let Some(entry) = self.entry(visit) else {
             return Verdict::Serve;
         };
-        let has_started = entry.ports.get(&visit.port) == Some(&true);
-        let is_refused = !has_started && entry.has(offset) && visit.has_first_leader();
-        entry.set(visit.port, !is_refused);
-        match (is_refused, entry.is_over()) {
-            (true, _) => Verdict::Refuse,
-            (false, true) => Verdict::Withdraw,
-            (false, false) => Verdict::Serve,
+        let is_stale = if has_epochs {
+            entry.has(offset)
+        } else {
+            entry.covers(offset)
+        };
+        let is_refused = is_stale && !entry.explains(visit.port, offset) && visit.has_first_leader();
+        match entry.port(visit.port) {
+            Some(port) if is_refused => {
+                port.was_refused = true;
+                return Verdict::Refuse;
+            }
+            Some(port) => port.fetched = Some(offset),
+            None => {}
+        }
+        if entry.have_all_started(|_| true)
+            && !entry.valid.contains(&Offset::ZERO)
+            && !entry.offsets.is_empty()
+        {
+            Verdict::Withdraw
+        } else {
+            Verdict::Serve
         }
     }
 
     /// True if a lookup of the end must return the log start.
     pub fn starts_again(&mut self, visit: Visit<'_>) -> bool {
-        self.entry(visit)
-            .is_some_and(|entry| entry.ports.get(&visit.port) == Some(&false))
+        let port = self.entry(visit).and_then(|entry| entry.ports.get(&visit.port));
+        port.is_some_and(|port| port.was_refused && port.fetched.is_none())
     }
 
     /// Notes the result of a lookup, which is valid even if it equals a stale position.
     pub fn found(&mut self, visit: Visit<'_>, offset: Offset) {
-        if let Some(entry) = self.entry(visit).filter(|entry| entry.has(offset)) {
-            entry.set(visit.port, true);
+        if let Some(port) = self.entry(visit).and_then(|entry| entry.port(visit.port)) {
+            port.found = Some(offset);
         }
     }
 
     /// True if this is one of the reader's positions in the deleted topic.
     pub fn has(&mut self, visit: Visit<'_>, offset: Offset) -> bool {
         self.entry(visit).is_some_and(|entry| entry.has(offset))
+    }
+
+    /// True if a fetch from this offset might be refused.
+    pub fn covers(&mut self, visit: Visit<'_>, offset: Offset) -> bool {
+        self.entry(visit).is_some_and(|entry| entry.covers(offset))
     }
 
     /// Drops the positions that are too old.
@@ -254,7 +317,7 @@ mod tests {
             topic_id: p(1, 0).topic_id,
             partition: PartitionIndex(index),
             offset: Offset(5),
-            port: 1,
+            port: Some(1),
         };
         let mut positions = indexes.map(position).collect();
         stale.note(&reader, &mut positions, Duration::ZERO);

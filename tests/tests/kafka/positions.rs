@@ -287,6 +287,29 @@ async fn consumer_that_pauses_while_its_topic_is_recreated_reads_it_from_its_sta
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn consumer_that_dropped_its_buffer_starts_again_even_behind_a_neighbour() -> Result<()> {
+    let (cluster, address) = serve(&[]).await?;
+    let program = Program::of(&cluster);
+    produce(&program, "0", 5)?;
+    let mut paused = Member::alone(&address, "billing", &[0]).await?;
+    assert_eq!(paused.error_at(0).await?, 0);
+    program.ok(&["topic", "delete", "t", "--yes"])?;
+    program.ok(&["topic", "create", "t", "-p", "1"])?;
+    produce(&program, "0", 8)?;
+
+    let mut neighbour = Member::alone(&address, "mail", &[0]).await?;
+    assert_eq!(
+        (neighbour.error_at(0).await?, neighbour.error_at(3).await?),
+        (0, 0)
+    );
+    let mut reconnected = Member::alone(&address, "mail", &[0]).await?;
+    assert_eq!(reconnected.error_at(3).await?, 0);
+    assert_eq!(paused.error_at(2).await?, OFFSET_OUT_OF_RANGE);
+    assert_eq!(paused.begin().await?, [0]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn group_offset_that_equals_a_position_in_the_deleted_topic_is_served() -> Result<()> {
     let (cluster, address) = serve(&[]).await?;
     let program = Program::of(&cluster);

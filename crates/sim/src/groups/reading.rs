@@ -130,7 +130,7 @@ impl Reading {
                     .topic_id,
                 partition: named.1,
                 offset: Some(cursor.position?.0).filter(|offset| *offset > Offset::ZERO)?,
-                port: 0,
+                port: Some(0),
             })
         });
         let (mut positions, now) = (positions.collect(), site.leaders.now.monotonic);
@@ -270,12 +270,12 @@ impl Fetch<'_> {
             }
         }
         let leaders = &mut site.leaders;
-        if leaders.with_stale(self.reader, id, |stale, visit| stale.fetched(visit, offset))
+        if leaders.with_stale(self.reader, id, |stale, visit| stale.fetched(visit, offset, true))
             == Some(Verdict::Refuse)
         {
             (offset, epoch) = self.look_up(site);
             site.leaders
-                .with_stale(self.reader, id, |stale, visit| stale.fetched(visit, offset));
+                .with_stale(self.reader, id, |stale, visit| stale.fetched(visit, offset, true));
             if self.program.library.protocol == Protocol::Assign {
                 cursor.origin = Some(id.topic_id);
             }

@@ -234,11 +234,11 @@ impl GroupRounds {
         let image = self.metadata.image();
         let withdrawn = offsets.iter().filter_map(|&(id, offset)| {
             let topic = image.topic(id.topic_id)?;
-            let has = |stale: &mut StalePositions, visit: Visit<'_>| stale.has(visit, offset);
+            let has = |stale: &mut StalePositions, visit: Visit<'_>| stale.covers(visit, offset);
             let has = self
                 .replicas
                 .with_stale((|| reader.clone(), 0), (topic, id.partition), has)?;
-            has.then(|| StalePosition::withdrawal(topic, id.partition))
+            has.then(|| StalePosition::valid(topic, id.partition, offset))
         });
         let withdrawn: Vec<_> = withdrawn.collect();
         if !withdrawn.is_empty() {

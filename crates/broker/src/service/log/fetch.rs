@@ -52,6 +52,11 @@ impl LogService {
         let mut runs: Vec<(TopicRef, Arc<TopicImage>, usize)> = Vec::new();
         let image = self.image();
         let mut failed = Vec::new();
+        let has_epochs = request
+            .partitions
+            .iter()
+            .flatten()
+            .any(|fetch| fetch.leader_epoch.is_some());
         let mut request = request.resolve(|(topic, index), offset| {
             if runs.last().is_none_or(|(last, ..)| *last != topic) {
                 let found = topic.find_authorized(&image, caller, Operation::Read);
@@ -63,7 +68,7 @@ impl LogService {
             let (topic, found, count) = runs.last_mut().expect("the topic has a run");
             let id = self.partition_of(found, index)?;
             if stale::may_confuse(topic) {
-                self.check_position(caller, (found, index), offset, &mut failed)?;
+                self.check_position(caller, (found, index), (offset, has_epochs), &mut failed)?;
                 NextFetches::set(caller, (found, index), Offset::ZERO);
             }
             *count += 1;

@@ -62,7 +62,7 @@ impl NextFetches {
                 topic_id,
                 partition,
                 offset,
-                port: *port,
+                port: Some(*port),
             }));
         }
         (!positions.is_empty()).then(|| (reader.clone(), positions))

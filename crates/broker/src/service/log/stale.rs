@@ -21,9 +21,8 @@ pub(super) fn position(
     offset: Offset,
 ) -> Option<StalePosition> {
     (offset > Offset::ZERO).then(|| StalePosition {
-        offset,
-        port: caller.port,
-        ..StalePosition::withdrawal(topic, partition)
+        port: Some(caller.port),
+        ..StalePosition::valid(topic, partition, offset)
     })
 }
 
@@ -51,22 +50,22 @@ impl LogService {
         &self,
         caller: &Caller,
         partition: (&TopicImage, PartitionIndex),
-        offset: Offset,
+        (offset, has_epochs): (Offset, bool),
         reports: &mut Vec<StalePosition>,
     ) -> Result<(), Refusal> {
-        let fetched = |stale: &mut StalePositions, visit: Visit<'_>| stale.fetched(visit, offset);
+        let fetched = |stale: &mut StalePositions, visit: Visit<'_>| stale.fetched(visit, offset, has_epochs);
         let verdict = self
             .shared
             .replicas
             .with_stale((|| caller.reader(), caller.port), partition, fetched);
         if verdict == Some(Verdict::Withdraw) {
-            reports.push(StalePosition::withdrawal(partition.0, partition.1));
+            reports.push(StalePosition::valid(partition.0, partition.1, Offset::ZERO));
         }
         if verdict != Some(Verdict::Refuse) {
             return Ok(());
         }
         let text = format!(
-            "offset {offset} belongs to a deleted topic with the name {}",
+            "offset {offset} may belong to a deleted topic with the name {}",
             partition.0.name
         );
         Err(Refusal::new(ErrorCode::OffsetOutOfRange, text).with_advice("read the new topic from its start"))
@@ -76,7 +75,7 @@ impl LogService {
     /// The response waits for that, so that the next leader knows them before the reader comes.
     pub(super) async fn report_stale(&self, caller: &Caller, mut positions: Vec<StalePosition>) {
         let image = self.image();
-        positions.retain(|one| one.offset == Offset::ZERO || image.topic(one.topic_id).is_none());
+        positions.retain(|one| one.port.is_none() || image.topic(one.topic_id).is_none());
         if image.feature_level >= SEVENTH && !positions.is_empty() {
             self.shared.brokers.report_stale(caller.reader(), positions).await;
         }

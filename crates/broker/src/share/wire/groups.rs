@@ -112,7 +112,7 @@ pub(super) fn stale_to(reader: &Reader, positions: &[StalePosition]) -> peer::Sh
         let (topic_id, partition) = (one.topic_id, one.partition);
         let range = position_to((TopicIdPartition { topic_id, partition }, one.offset));
         peer::ShareRange {
-            last: one.port.into(),
+            last: one.port.map_or(u64::MAX, u64::from),
             ..range
         }
     };
@@ -133,7 +133,7 @@ pub(super) fn stale_from(call: peer::ShareStale) -> Option<Call> {
             topic_id: id.topic_id,
             partition: id.partition,
             offset,
-            port: range.last.try_into().ok()?,
+            port: range.last.try_into().ok(),
         })
     });
     let positions = positions.collect::<Option<_>>()?;
