@@ -4,7 +4,7 @@
 //! epoch looks valid in the new topic. But when the old topic was deleted, its leader has reported
 //! the position of each open connection to all brokers. The new leader refuses a fetch from exactly
 //! there as out of range, and answers the following lookup of the end with the log start. The
-//! coordinator ignores a commit of that position.
+//! coordinator stores the start in place of a commit up to that position.
 //!
 //! A client without leader epochs may have dropped the records that it had fetched, so each of its
 //! first fetches up to that position is refused, unless a lookup or its group has named the offset.
@@ -98,9 +98,9 @@ impl Entry {
         started.count() >= self.offsets.len()
     }
 
+    /// Like [`Self::covers`], until as many connections have started as were noted.
     fn has(&self, offset: Offset) -> bool {
-        let is_over = self.valid.contains(&Offset::ZERO) || self.have_all_started(|_| true);
-        self.is_noted(offset) && !self.valid.contains(&offset) && !is_over
+        self.covers(offset) && !self.valid.contains(&Offset::ZERO) && !self.have_all_started(|_| true)
     }
 
     fn covers(&self, offset: Offset) -> bool {
@@ -228,7 +228,7 @@ impl StalePositions {
             return Verdict::Serve;
         };
         let is_stale = if has_epochs {
-            entry.has(offset)
+            entry.is_noted(offset) && entry.has(offset)
         } else {
             entry.covers(offset)
         };
@@ -264,7 +264,7 @@ impl StalePositions {
         }
     }
 
-    /// True if this is one of the reader's positions in the deleted topic.
+    /// True if a commit of this offset must be one of the deleted topic.
     pub fn has(&mut self, visit: Visit<'_>, offset: Offset) -> bool {
         self.entry(visit).is_some_and(|entry| entry.has(offset))
     }

@@ -297,6 +297,12 @@ async fn consumer_that_dropped_its_buffer_starts_again_even_behind_a_neighbour()
     program.ok(&["topic", "create", "t", "-p", "1"])?;
     produce(&program, "0", 8)?;
 
+    wait::until("a coordinator", TIMEOUT, async || paused.commit(2).await).await?;
+    assert_eq!(
+        paused.offsets().await?,
+        [0],
+        "its first commit is of the deleted topic"
+    );
     let mut neighbour = Member::alone(&address, "mail", &[0]).await?;
     assert_eq!(
         (neighbour.error_at(0).await?, neighbour.error_at(3).await?),

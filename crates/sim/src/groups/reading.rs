@@ -188,15 +188,17 @@ impl Reading {
             return;
         }
         if member.is_none() {
-            offsets.retain(|one| {
+            for one in &mut offsets {
                 let id = site.leaders.resolve(&one.topic, one.partition);
                 let bare = id.zip(one.offset).filter(|_| one.leader_epoch.is_none());
                 let is_stale = |(id, offset)| {
                     site.leaders
                         .with_stale(&self.reader, id, |stale, visit| stale.has(visit, offset))
                 };
-                bare.and_then(is_stale) != Some(true)
-            });
+                if bare.and_then(is_stale) == Some(true) {
+                    one.offset = Some(Offset::ZERO);
+                }
+            }
             site.broker
                 .assigners
                 .committed(group, || Reader::clone(&self.reader));

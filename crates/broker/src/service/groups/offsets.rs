@@ -121,7 +121,12 @@ impl<L: StateLog> GroupService<L> {
         let mut deed = None;
         let is_alone = member.is_none() && !is_empty;
         if let Some(rounds) = self.rounds.as_ref().filter(|_| is_alone && permit.is_none()) {
-            offsets.retain(|one| !rounds.is_stale(one, || caller.reader()));
+            for one in offsets
+                .iter_mut()
+                .filter(|one| rounds.is_stale(one, || caller.reader()))
+            {
+                one.offset = Some(tidelog_types::Offset::ZERO);
+            }
         }
         if is_alone && permit.is_none() && self.resets.note(caller, group) {
             let new = offsets.iter().map(|one| {

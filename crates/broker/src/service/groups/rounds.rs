@@ -215,7 +215,7 @@ impl GroupRounds {
         }
     }
 
-    /// True if a commit without a member repeats its reader's position in a deleted topic.
+    /// True if a commit without a member has an offset of its reader in a deleted topic.
     pub(super) fn is_stale(&self, commit: &OffsetToCommit, reader: impl FnOnce() -> Reader) -> bool {
         let image = self.metadata.image();
         let is_bare = commit.topic_id.is_none() && commit.leader_epoch.is_none();
