@@ -300,16 +300,28 @@ async fn output_that_its_topic_refuses_fails_only_its_input() -> Result<()> {
         .config("max.message.bytes", "4096");
     client.admin().create_topic(small).await?;
     send(&client, "orders", "a:1 b:2 c:5000 d:3 e:6000 f:4").await?;
-    let bill = async |Json(length): Json<usize>| Ok([record("invoices", &"x".repeat(length))]);
+    let calls = Calls::default();
+    let noted = calls.clone();
+    let bill = async move |(order, Json(length)): (Delivery, Json<usize>)| {
+        noted.lock().push(order.offset);
+        Ok([record("invoices", &"x".repeat(length))])
+    };
     let runner = client
         .group("billing")
         .topics(["orders"])
         .concurrency(4)
         .dead_letters("dead");
     let stop = becomes(&client, "invoices", &["x", "xx", "xxx", "xxxx"]);
-    runner.run_transactional("billing-1", stop, bill).await?;
+    runner.run_transactional("billing-1", stop, bill.clone()).await?;
+    assert_eq!(calls.lock().len(), 6, "no handler runs again");
     assert_eq!(read(&client, "invoices").await?.len(), 4);
     assert_eq!(read(&client, "dead").await?, ["5000", "6000"]);
+
+    let blocking = client.group("blocking").topics(["orders"]).concurrency(4);
+    let monitor = blocking.monitor();
+    let stop = until(&monitor, |stats| stats.blocked == 1);
+    blocking.run_transactional("billing-2", stop, bill).await?;
+    assert_eq!(committed(&client, "blocking").await?, [(2, String::new())]);
     Ok(())
 }
 

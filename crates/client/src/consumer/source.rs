@@ -22,6 +22,8 @@ pub(crate) struct Source {
     shared: Arc<Shared>,
     /// The inputs that the current transaction names. Their tickets delay a rebalance.
     named: Vec<(TopicPartition, Offset, Ticket)>,
+    /// True if the next rewind is left out, because the inputs' outputs will be sent again.
+    pub(crate) keeps_inputs: bool,
 }
 
 /// The offsets that a transaction commits.
@@ -42,6 +44,7 @@ impl Source {
             group,
             shared,
             named: Vec::new(),
+            keeps_inputs: false,
         }
     }
 
@@ -181,7 +184,8 @@ impl Source {
     /// until that is known.
     pub(crate) fn rewind(&mut self) {
         let named = std::mem::take(&mut self.named);
-        if !named.is_empty() && !named.iter().any(|(.., ticket)| ticket.is_current()) {
+        let is_stale = !named.is_empty() && !named.iter().any(|(.., ticket)| ticket.is_current());
+        if std::mem::take(&mut self.keeps_inputs) || is_stale {
             return;
         }
         self.shared.change(|slots| {

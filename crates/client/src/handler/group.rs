@@ -63,7 +63,7 @@ where
         ends: parking_lot::Mutex::default(),
     };
     let is_done = AtomicBool::new(false);
-    let commits = transactions.map(|producer| transactional::commit_results(&pool, producer, &is_done));
+    let commits = transactions.map(|producer| transactional::commit_results(&worker, producer, &is_done));
     let handlers = async {
         feed(&pool, stop).await;
         drain(&pool, workers).await;

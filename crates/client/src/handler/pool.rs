@@ -124,9 +124,8 @@ pub(super) struct State {
     pub(super) error: Option<Error>,
     /// The start of the first transaction since the last commit, and the latest one's failure.
     pub(super) committing: Option<(Duration, Option<Error>)>,
-    /// The records whose outputs the cluster has refused, each with the reason, and with true if
-    /// that output was its dead letter.
-    refused: BTreeMap<(TopicIdPartition, Offset), (String, bool)>,
+    /// The records that are read again after the cluster has refused their outputs, with the reason.
+    refused: BTreeMap<(TopicIdPartition, Offset), String>,
     departures: u64,
     taken_bytes: usize,
     idle_workers: usize,
@@ -269,11 +268,10 @@ impl Pool {
         state.taken_bytes += bytes;
         let entry = Entry {
             record: Arc::new(record),
-            history: state.refused.get(&(id, offset)).map(|(reason, is_bare)| {
+            history: state.refused.get(&(id, offset)).map(|reason| {
                 Box::new(History {
                     failure: Some(reason.clone()),
                     is_refused: true,
-                    is_bare: *is_bare,
                     ..History::default()
                 })
             }),
@@ -450,12 +448,12 @@ impl Pool {
     }
 
     /// Makes a record fail permanently when it comes again.
-    pub(super) fn refuse(&self, record: &ConsumedRecord, reason: String, is_bare: bool) {
+    pub(super) fn refuse(&self, record: &ConsumedRecord, reason: String) {
         let refused = &mut self.state.lock().refused;
         if refused.len() >= MAX_REFUSED {
             refused.pop_first();
         }
-        refused.insert((partition_of(record), Offset(record.offset)), (reason, is_bare));
+        refused.insert((partition_of(record), Offset(record.offset)), reason);
     }
 
     /// Lets no further record start. The first error is the runner's result.

@@ -75,7 +75,8 @@ impl<S> Runner<S> {
         self
     }
 
-    /// Cancels an attempt after this time, as a failure. There is no limit by default.
+    /// Cancels an attempt after this time, as a failure. There is no limit by default. Tasks and
+    /// threads that the handler has started run on, beside the retry and later records of its key.
     pub fn attempt_timeout(mut self, timeout: Duration) -> Self {
         self.limits.timeout = Some(bounded(timeout));
         self

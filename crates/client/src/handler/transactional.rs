@@ -1,24 +1,23 @@
 //! Commits the outputs of a group's handlers with their inputs, one transaction after another.
 //!
-//! If the cluster refuses an output, the next transactions take half as many inputs, until the one
-//! with that output is alone. That input then fails permanently.
+//! If the cluster refuses an output, the next transactions send the kept outputs of half as many
+//! inputs, until the one with that output is alone. That input then fails permanently. No handler
+//! runs again for this, or a slow one might never get its turn between two refusals.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tidelog_types::ErrorCode;
 
-use super::call::place;
 use super::dead_letters;
-use super::pool::{Entry, Pool};
+use super::pool::Entry;
+use super::worker::Worker;
 use crate::backoff;
 use crate::client::Client;
 use crate::consumer::Consumer;
 use crate::error::{Error, ErrorKind, Result};
 use crate::grant::Ticket;
-use crate::record::ConsumedRecord;
 use crate::transaction::TransactionalProducer;
 
 /// Time for which a killed instance can hold up committed readers. No handler runs within it.
@@ -26,13 +25,8 @@ const TIMEOUT: Duration = Duration::from_secs(15);
 /// Size of the outputs at which a transaction takes no further input.
 const MAX_BYTES: usize = 2 * 1024 * 1024;
 
-/// An input of a transaction. Its ticket keeps the partition from moving.
-struct Input {
-    record: Arc<ConsumedRecord>,
-    /// The reason for its dead letter, if it has one, with true if that has no headers of its own.
-    dead: Option<(String, bool)>,
-    _hold: Ticket,
-}
+/// An input with its outputs. Its ticket keeps the partition from moving.
+type Input = (Entry, Ticket);
 
 pub(super) async fn open(client: &Client, id: &str, consumer: &Consumer) -> Result<TransactionalProducer> {
     let producer = client.transactions(id).timeout(TIMEOUT).consumer(consumer);
@@ -40,11 +34,16 @@ pub(super) async fn open(client: &Client, id: &str, consumer: &Consumer) -> Resu
 }
 
 /// Runs until `is_done` is set and nothing is left, or until a commit fails permanently.
-pub(super) async fn commit_results(pool: &Pool, mut producer: TransactionalProducer, is_done: &AtomicBool) {
+pub(super) async fn commit_results(
+    worker: &Worker,
+    mut producer: TransactionalProducer,
+    is_done: &AtomicBool,
+) {
+    let pool = &*worker.pool;
     let (mut pauses, mut results, mut max_inputs) = (backoff::delays(), VecDeque::new(), usize::MAX);
     loop {
         let is_last = is_done.load(Ordering::Acquire);
-        results.retain(|(entry, _): &(Entry, Ticket)| entry.record.is_current());
+        results.retain(|(entry, _): &Input| entry.record.is_current());
         if results.is_empty() {
             results.extend(pool.take_results());
         }
@@ -68,32 +67,25 @@ pub(super) async fn commit_results(pool: &Pool, mut producer: TransactionalProdu
         if let Some((_, failure)) = &mut pool.state.lock().committing {
             *failure = Some(error.clone());
         }
-        let passing = match inputs.as_slice() {
-            // The partition's next owner has these records.
-            _ if is_last && error.code() == Some(ErrorCode::FencedMemberEpoch) => Ok(()),
-            _ if is_last => Err(error),
-            [input] if is_about_output(&error) => {
+        let passing = match inputs.as_mut_slice() {
+            [(entry, _)] if is_about_output(&error) => {
                 pool.state.lock().committing = None;
-                match input.dead.clone() {
-                    None => pool.refuse(
-                        &input.record,
-                        format!("the cluster has refused its output: {error}"),
-                        false,
-                    ),
-                    Some((reason, false)) => pool.refuse(&input.record, reason, true),
-                    Some((_, true)) => {
-                        return pool.stop(Some(
-                            error.context(format!("the dead letter of {}", place(&input.record))),
-                        ));
-                    }
+                match worker.refused(entry, &error) {
+                    Ok(true) => put_back(&mut results, inputs),
+                    // It must hold back the later records of its partition, so it is read again.
+                    Ok(false) => producer.discard(),
+                    Err(error) => return pool.stop(Some(error)),
                 }
                 Ok(())
             }
             [_, _, ..] if is_about_output(&error) => {
-                tracing::warn!(%error, "the cluster has refused an output, so handlers will run again");
                 max_inputs = inputs.len() / 2;
+                put_back(&mut results, inputs);
                 Ok(())
             }
+            // The partition's next owner has these records.
+            _ if is_last && error.code() == Some(ErrorCode::FencedMemberEpoch) => Ok(()),
+            _ if is_last => Err(error),
             // The cluster forgets an id that has been unused for a week.
             _ if error.code() == Some(ErrorCode::InvalidProducerIdMapping) => producer.reopen().await,
             _ if is_passing(&error) => {
@@ -110,33 +102,32 @@ pub(super) async fn commit_results(pool: &Pool, mut producer: TransactionalProdu
     }
 }
 
-/// Commits the first results, and moves their records to `inputs`.
+fn put_back(results: &mut VecDeque<Input>, inputs: Vec<Input>) {
+    for input in inputs.into_iter().rev() {
+        results.push_front(input);
+    }
+}
+
+/// Commits the first results, and moves them to `inputs`.
 async fn commit(
     producer: &mut TransactionalProducer,
-    (results, max_inputs): (&mut VecDeque<(Entry, Ticket)>, usize),
+    (results, max_inputs): (&mut VecDeque<Input>, usize),
     inputs: &mut Vec<Input>,
 ) -> Result<()> {
     let (mut transaction, mut bytes) = (producer.begin().await?, 0);
-    while let Some((entry, hold)) = results.pop_front_if(|_| bytes < MAX_BYTES && inputs.len() < max_inputs) {
-        let history = entry.history.unwrap_or_default();
+    'filling: while let Some(input) = results.pop_front_if(|_| bytes < MAX_BYTES && inputs.len() < max_inputs)
+    {
+        let (entry, _) = inputs.push_mut(input);
         transaction.covers(&entry.record);
-        inputs.push(Input {
-            record: entry.record,
-            dead: history
-                .dead_after
-                .and(history.failure)
-                .map(|reason| (reason, history.is_bare)),
-            _hold: hold,
-        });
-        for output in history.outputs {
+        for output in entry.history.iter().flat_map(|history| &history.outputs) {
             bytes += output.size_bytes();
             // The commit returns the failure.
-            if transaction.enqueue(output).await.is_err() {
-                return transaction.commit().await;
+            if transaction.enqueue(output.clone()).await.is_err() {
+                break 'filling;
             }
         }
     }
-    transaction.commit().await
+    transaction.commit_or_keep(is_about_output).await
 }
 
 /// True if the transaction could succeed without one of its outputs.

@@ -12,12 +12,12 @@ use tokio::time::Instant;
 use super::call::{self, place};
 use super::dead_letters;
 use super::input::Delivery;
-use super::pool::{Entry, GiveUp, Pool, Work};
+use super::pool::{Entry, GiveUp, History, Pool, Work};
 use crate::client::Client;
 use crate::error::{Error, ErrorKind};
 use crate::failure::Failure;
 use crate::producer::Producer;
-use crate::record::Record;
+use crate::record::{ConsumedRecord, Record};
 
 /// Time for which a worker keeps its thread while its handlers never wait.
 const TIME_SLICE: Duration = Duration::from_millis(1);
@@ -70,10 +70,9 @@ impl Worker {
     {
         let history = &mut turn.first.value.history;
         let last = history.take_if(|history| history.dead_after.is_none());
-        if let Some(mut last) = last.filter(|last| last.is_refused) {
+        if let Some(last) = last.filter(|last| last.is_refused) {
             self.pool.spread(&mut self.pool.state.lock());
-            let failure = Failure::permanent(last.failure.take().unwrap_or_default());
-            *history = Some(last);
+            let failure = Failure::permanent(last.failure.unwrap_or_default());
             return (Box::pin(self.failed(&mut turn.first, true, failure)).await, true);
         }
         if history.is_some() {
@@ -128,15 +127,12 @@ impl Worker {
         }
         let (record, group) = (place(&job.value.record), &*self.group);
         let failed = format!("the handler has failed for {record} in attempt {attempts}: {failure}");
-        // A pattern may match the dead-letter topic, whose copies would then never end.
-        let has_copy =
-            (policy.dead_letters.as_deref()).is_some_and(|topic| topic != job.value.record.topic.as_str());
         match policy.give_up {
             _ if !(is_last && is_alone) => {
                 self.warn(&format!("{failed}; it will be retried"));
                 Outcome::Failed
             }
-            _ if has_copy => {
+            _ if self.has_letter(&job.value) => {
                 self.warn(&format!("{failed}; it becomes a dead letter"));
                 job.value.history.get_or_insert_default().dead_after = Some(attempts);
                 self.bury(job).await
@@ -161,23 +157,65 @@ impl Worker {
         }
     }
 
-    /// Finishes a record by its dead letter.
-    async fn bury(&self, job: &mut Job<Entry>) -> Outcome {
+    /// A pattern may match the dead-letter topic, whose copies would then never end.
+    fn has_letter(&self, entry: &Entry) -> bool {
+        let topic = self.pool.policy.dead_letters.as_deref();
+        topic.is_some_and(|topic| topic != entry.record.topic.as_str())
+    }
+
+    /// Replaces the outputs of an input after the cluster has refused one. Returns false if the
+    /// input cannot be finished without them, and fails permanently when it comes again.
+    pub(super) fn refused(&self, entry: &mut Entry, error: &Error) -> Result<bool, Error> {
+        let (has_letter, place) = (self.has_letter(entry), place(&entry.record));
+        let history = entry.history.get_or_insert_default();
+        if history.is_bare {
+            return Err(error.clone().context(format!("the dead letter of {place}")));
+        }
+        history.is_bare = history.dead_after.is_some();
+        if !history.is_bare {
+            let reason = format!("the cluster has refused its output: {error}");
+            if !has_letter && self.pool.policy.give_up != GiveUp::Skip {
+                self.pool.refuse(&entry.record, reason);
+                return Ok(false);
+            }
+            {
+                let stats = &mut self.pool.state.lock().stats;
+                stats.failures += 1;
+                stats.dead_letters += u64::from(has_letter);
+                stats.skipped += u64::from(!has_letter);
+            }
+            if has_letter {
+                self.warn(&format!("{place} becomes a dead letter, because {reason}"));
+            } else {
+                tracing::warn!(group = &*self.group, "{place} is skipped, because {reason}");
+            }
+            (history.failure, history.dead_after) = (Some(reason), has_letter.then_some(1));
+        }
+        history.outputs = Vec::from_iter(has_letter.then(|| self.letter(&entry.record, history)));
+        Ok(true)
+    }
+
+    fn letter(&self, record: &ConsumedRecord, history: &History) -> Record {
         let topic = self.pool.policy.dead_letters.as_deref().unwrap_or_default();
-        let Entry { record, history, .. } = &mut job.value;
-        let history = history.get_or_insert_default();
-        let (attempts, reason) = (history.dead_after.unwrap_or_default(), history.failure.as_deref());
-        let copy = if history.is_bare {
+        if history.is_bare {
             tracing::warn!(
                 group = &*self.group,
                 "the dead letter of {} gets no headers of its own, because it would be too large for topic \
                  {topic}; raise that topic's max.message.bytes",
                 place(record)
             );
-            record.to_record(topic)
-        } else {
-            dead_letters::copy(record, (topic, &self.group), attempts, reason.unwrap_or_default())
-        };
+            return record.to_record(topic);
+        }
+        let (attempts, reason) = (history.dead_after.unwrap_or_default(), history.failure.as_deref());
+        dead_letters::copy(record, (topic, &self.group), attempts, reason.unwrap_or_default())
+    }
+
+    /// Finishes a record by its dead letter.
+    async fn bury(&self, job: &mut Job<Entry>) -> Outcome {
+        let topic = self.pool.policy.dead_letters.as_deref().unwrap_or_default();
+        let Entry { record, history, .. } = &mut job.value;
+        let history = history.get_or_insert_default();
+        let copy = self.letter(record, history);
         let outcome = match &self.producer {
             None => self.finished(&mut job.value, vec![copy]),
             Some(producer) => match producer.send(copy).await {

@@ -167,7 +167,7 @@ impl TransactionalProducer {
     }
 
     /// Stops sending, and rewinds the consumer.
-    fn discard(&mut self) {
+    pub(crate) fn discard(&mut self) {
         if let Some((producer, _)) = self.sender.take() {
             self.settings.batch_size = self.settings.batch_size.min(producer.batch_limit());
         }
@@ -239,10 +239,18 @@ impl Transaction<'_> {
     ///
     /// After an error the transaction is aborted, unless [`Error::maybe_written`] is true.
     /// Cancelling the call leaves the outcome unknown in the same way.
-    pub async fn commit(mut self) -> Result<()> {
+    pub async fn commit(self) -> Result<()> {
+        self.commit_or_keep(|_| false).await
+    }
+
+    /// Commits. After an abort for an error that `is_kept` chooses, the inputs stay current.
+    pub(crate) async fn commit_or_keep(mut self, is_kept: fn(&Error) -> bool) -> Result<()> {
         let positions = match self.prepare().await {
             Ok(positions) => positions,
             Err(error) => {
+                if let Some(source) = &mut self.owner.source {
+                    source.keeps_inputs = is_kept(&error);
+                }
                 let fenced = self.abort().await.err().filter(Error::is_fenced);
                 return Err(fenced.unwrap_or(error).with_maybe_written(false));
             }
