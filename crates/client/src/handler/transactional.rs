@@ -18,12 +18,16 @@ use crate::client::Client;
 use crate::consumer::Consumer;
 use crate::error::{Error, ErrorKind, Result};
 use crate::grant::Ticket;
+use crate::record::Record;
 use crate::transaction::TransactionalProducer;
 
 /// Time for which a killed instance can hold up committed readers. No handler runs within it.
 const TIMEOUT: Duration = Duration::from_secs(15);
-/// Size of the outputs at which a transaction takes no further input.
+/// Bounds on the size of the outputs at which a transaction takes no further input.
+const MIN_BYTES: usize = 16 * 1024;
 const MAX_BYTES: usize = 2 * 1024 * 1024;
+/// Time that a transaction should take at most, so that it ends in time on a slow link.
+const USUAL_TIME: Duration = Duration::from_secs(2);
 
 /// An input with its outputs. Its ticket keeps the partition from moving.
 type Input = (Entry, Ticket);
@@ -41,6 +45,7 @@ pub(super) async fn commit_results(
 ) {
     let pool = &*worker.pool;
     let (mut pauses, mut results, mut max_inputs) = (backoff::delays(), VecDeque::new(), usize::MAX);
+    let mut max_bytes = MIN_BYTES;
     loop {
         let is_last = is_done.load(Ordering::Acquire);
         results.retain(|(entry, _): &Input| entry.record.is_current());
@@ -58,8 +63,10 @@ pub(super) async fn commit_results(
             .lock()
             .committing
             .get_or_insert((pool.began.elapsed(), None));
-        let mut inputs = Vec::new();
-        let Err(error) = commit(&mut producer, (&mut results, max_inputs), &mut inputs).await else {
+        let (mut inputs, began) = (Vec::new(), pool.began.elapsed());
+        let committed = commit(&mut producer, (&mut results, max_inputs, max_bytes), &mut inputs).await;
+        max_bytes = next_size(&inputs, pool.began.elapsed().saturating_sub(began));
+        let Err(error) = committed else {
             (pauses, max_inputs) = (backoff::delays(), max_inputs.saturating_mul(2));
             pool.state.lock().committing = None;
             continue;
@@ -102,6 +109,18 @@ pub(super) async fn commit_results(
     }
 }
 
+fn outputs(entry: &Entry) -> &[Record] {
+    entry.history.as_ref().map_or(&[], |history| &history.outputs)
+}
+
+/// Returns the size for the next transaction, by the rate of the last one.
+fn next_size(inputs: &[Input], took: Duration) -> usize {
+    let sent = inputs.iter().flat_map(|(entry, _)| outputs(entry));
+    let bytes = sent.map(Record::size_bytes).sum::<usize>() as u128;
+    let fitting = bytes * USUAL_TIME.as_micros() / took.as_micros().max(1);
+    fitting.clamp(MIN_BYTES as u128, MAX_BYTES as u128) as usize
+}
+
 fn put_back(results: &mut VecDeque<Input>, inputs: Vec<Input>) {
     for input in inputs.into_iter().rev() {
         results.push_front(input);
@@ -111,15 +130,15 @@ fn put_back(results: &mut VecDeque<Input>, inputs: Vec<Input>) {
 /// Commits the first results, and moves them to `inputs`.
 async fn commit(
     producer: &mut TransactionalProducer,
-    (results, max_inputs): (&mut VecDeque<Input>, usize),
+    (results, max_inputs, max_bytes): (&mut VecDeque<Input>, usize, usize),
     inputs: &mut Vec<Input>,
 ) -> Result<()> {
     let (mut transaction, mut bytes) = (producer.begin().await?, 0);
-    'filling: while let Some(input) = results.pop_front_if(|_| bytes < MAX_BYTES && inputs.len() < max_inputs)
+    'filling: while let Some(input) = results.pop_front_if(|_| bytes < max_bytes && inputs.len() < max_inputs)
     {
         let (entry, _) = inputs.push_mut(input);
         transaction.covers(&entry.record);
-        for output in entry.history.iter().flat_map(|history| &history.outputs) {
+        for output in outputs(entry) {
             bytes += output.size_bytes();
             // The commit returns the failure.
             if transaction.enqueue(output.clone()).await.is_err() {
