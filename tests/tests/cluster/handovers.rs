@@ -247,6 +247,26 @@ async fn hanging_handler_keeps_only_its_own_partition() -> Result<()> {
     Ok(())
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn late_offset_of_a_deleted_topic_is_not_committed_in_the_new_one() -> Result<()> {
+    let (_cluster, client) = start(1, &[]).await?;
+    fill(&client, 2).await?;
+    let mut member = group(&client).handover_timeout(Duration::ZERO).build().await?;
+    let late = timeout(TIMEOUT, member.recv()).await??;
+    client.admin().delete_topic("orders").await?;
+    fill(&client, 4).await?;
+    wait::until("the new topic", TIMEOUT, async || {
+        ensure!(!late.is_current() && member.assignment().len() == 2);
+        Ok(())
+    })
+    .await?;
+    let refused = member
+        .commit_offsets([(late.topic_partition(), late.offset + 1)])
+        .await;
+    ensure!(refused.is_err_and(|error| error.message().contains("created again")));
+    Ok(())
+}
+
 #[tokio::test]
 async fn own_offsets_exclude_dead_letters() -> Result<()> {
     let (_cluster, client) = start(1, &["orders"]).await?;

@@ -144,9 +144,22 @@ impl Committer {
         let found = self.shared.with_slots(|slots| {
             let id = slots.id(&partition)?;
             let slot = slots.by_id.get(&id)?;
-            Some((id, slot.topic_id, slot.marks.epoch_below(offset)))
+            let is_replaced = slots
+                .left_unsettled
+                .get(&partition)
+                .is_some_and(|old| *old != slot.topic_id);
+            let is_stale = is_replaced && offset > slot.position;
+            Some((id, slot.topic_id, slot.marks.epoch_below(offset), is_stale))
         });
-        let (slot, topic_id, leader_epoch) = found.ok_or_else(|| super::errors::not_assigned(&partition))?;
+        let (slot, topic_id, leader_epoch, is_stale) =
+            found.ok_or_else(|| super::errors::not_assigned(&partition))?;
+        if is_stale {
+            let text = format!(
+                "offset {offset} of {partition} was not committed, because the topic was created again, and this \
+                 consumer has not read that far in the new one; go on receiving"
+            );
+            return Err(Error::new(ErrorKind::Refused(ErrorCode::UnknownTopicId), text));
+        }
         Ok(PendingCommit {
             slot,
             partition,

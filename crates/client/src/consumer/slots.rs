@@ -19,6 +19,8 @@ use crate::wire::session::AssignedPartition;
 use tidelog_member::covers::Inputs;
 use tidelog_member::marks::Committable;
 
+const MAX_LEFT_UNSETTLED: usize = 10_000;
+
 /// Size at which no further record is handed out in the same call. Prefetching counts compressed
 /// bytes, so it does not bound this.
 const MANY_BYTES: usize = 4 * 1024 * 1024;
@@ -102,6 +104,8 @@ pub(super) struct Slots {
     pub(super) unknown_topic: Option<String>,
     /// The number of times that a partition began to leave, was removed or was rewound.
     pub(super) departures: u64,
+    /// The topic id of each partition that was taken away while a record was unmarked.
+    pub(super) left_unsettled: BTreeMap<TopicPartition, TopicId>,
 }
 
 impl Slots {
@@ -127,6 +131,7 @@ impl Slots {
             store_failure: None,
             unknown_topic: None,
             departures: 0,
+            left_unsettled: BTreeMap::new(),
         }
     }
 
@@ -216,6 +221,12 @@ impl Slots {
             self.departures += 1;
             self.inputs.lost(&slot.marks);
             slot.grant.ended.cancel();
+            if !slot.marks.is_settled() {
+                if self.left_unsettled.len() >= MAX_LEFT_UNSETTLED {
+                    self.left_unsettled.pop_first();
+                }
+                self.left_unsettled.insert(slot.partition, slot.topic_id);
+            }
         }
     }
 
