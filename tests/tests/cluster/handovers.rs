@@ -267,6 +267,25 @@ async fn late_offset_of_a_deleted_topic_is_not_committed_in_the_new_one() -> Res
     Ok(())
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn handler_is_cancelled_when_its_topic_is_created_again() -> Result<()> {
+    let (_cluster, client) = start(1, &[]).await?;
+    fill(&client, 1).await?;
+    let (report, mut started) = mpsc::channel(2);
+    let handler = async move |order: Delivery| {
+        report.send(order.topic_id).await?;
+        order.cancelled().await;
+        Ok(())
+    };
+    let running = tokio::spawn(group(&client).run(std::future::pending::<()>(), handler));
+    let first = timeout(TIMEOUT, started.recv()).await?;
+    client.admin().delete_topic("orders").await?;
+    fill(&client, 1).await?;
+    assert_ne!(timeout(TIMEOUT, started.recv()).await?, first);
+    running.abort();
+    Ok(())
+}
+
 #[tokio::test]
 async fn own_offsets_exclude_dead_letters() -> Result<()> {
     let (_cluster, client) = start(1, &["orders"]).await?;

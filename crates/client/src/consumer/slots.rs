@@ -19,6 +19,7 @@ use crate::wire::session::AssignedPartition;
 use tidelog_member::covers::Inputs;
 use tidelog_member::marks::Committable;
 
+/// Maximum size of [`Slots::left_unsettled`].
 const MAX_LEFT_UNSETTLED: usize = 10_000;
 
 /// Size at which no further record is handed out in the same call. Prefetching counts compressed

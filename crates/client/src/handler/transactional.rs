@@ -27,7 +27,7 @@ const TIMEOUT: Duration = Duration::from_secs(15);
 const MIN_BYTES: usize = 16 * 1024;
 const MAX_BYTES: usize = 2 * 1024 * 1024;
 /// Time that a transaction should take at most, so that it ends in time on a slow link.
-const USUAL_TIME: Duration = Duration::from_secs(2);
+const USUAL_TIME: Duration = Duration::from_secs(4);
 
 /// An input with its outputs. Its ticket keeps the partition from moving.
 type Input = (Entry, Ticket);

@@ -163,3 +163,33 @@ async fn partitions_take_turns_on_a_link_that_needs_seconds_for_a_batch() -> Res
     }
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn outputs_are_committed_over_a_link_that_needs_longer_for_all_than_a_transaction_may_take()
+-> Result<()> {
+    use tidelog_tests::steps::transactions::{create, read, record};
+    let scene = Scene::start(1).await?;
+    create(&scene.client, &["scans", "images"]).await?;
+    let producer = scene.client.producer().build().await?;
+    for _ in 0..100 {
+        drop(producer.enqueue(record("scans", "page")).await?);
+    }
+    producer.flush().await?;
+    scene.links.slow_down(Slowness {
+        bytes_per_second: Some(50_000),
+        ..Slowness::default()
+    });
+    let client = Client::builder(scene.links.bootstrap()).connect().await?;
+    let render = async |_: tidelog_client::Delivery| {
+        let noise: String = (0..14_000).map(|_| rand::random_range('!'..='~')).collect();
+        Ok([record("images", &noise)])
+    };
+    let runner = client.group("far").topics(["scans"]).concurrency(100);
+    let stop = wait::until("all outputs", Duration::from_secs(100), async || {
+        ensure!(read(&scene.client, "images").await?.len() == 100);
+        Ok(())
+    });
+    runner.run_transactional("far-1", stop, render).await?;
+    assert_eq!(read(&scene.client, "images").await?.len(), 100);
+    Ok(())
+}

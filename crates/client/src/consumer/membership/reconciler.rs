@@ -93,14 +93,23 @@ impl Reconciler {
         for id in self.stop(&steps.revoke) {
             self.leaving.entry(id).or_insert(since);
         }
-        if has_freed || self.leaving.is_empty() {
+        let has_stopped = self.leaving.len() > known;
+        // The result of a handler no longer counts once its topic has been created again.
+        let replaced: BTreeSet<SlotId> = self.shared.with_slots(|slots| {
+            let old = steps.begin.iter().filter_map(|new| slots.id(&new.partition));
+            old.filter(|id| slots.by_id[id].is_for_handlers).collect()
+        });
+        if !replaced.is_empty() {
+            self.hand_over(&replaced).await;
+        }
+        if has_freed || !replaced.is_empty() || self.leaving.is_empty() {
             let _ = self.commands.send(Command::Reconciled {
                 stream: directive.stream,
                 version: directive.version,
                 is_whole: self.leaving.is_empty(),
             });
         }
-        if self.leaving.len() > known {
+        if has_stopped && !self.leaving.is_empty() {
             return !steps.begin.is_empty();
         }
         // A partition of a topic that was created again waits until its namesake has left.
