@@ -2683,11 +2683,12 @@ pub struct OffsetToCommit {
     pub leader_epoch: ::core::option::Option<u32>,
     /// Any text of at most 4096 bytes. A member that finishes records out of order can list the finished ones beyond `offset`:
     ///
-    ///      tidelog:1:OFFSET:GAP+LENGTH,GAP+LENGTH
+    ///      tidelog:1:OFFSET:EPOCH:GAP+LENGTH,GAP+LENGTH
     ///
     /// All numbers are decimal. OFFSET repeats `offset`, and the list is ignored under another. Each GAP counts the unfinished offsets
-    /// since OFFSET or the end of the previous range, and LENGTH counts the finished ones. So `tidelog:1:100:2+3,1+1` says that 102,
-    /// 103, 104 and 106 are finished. The next owner may skip those. If it ignores the list, it only repeats records.
+    /// since OFFSET or the end of the previous range, and LENGTH counts the finished ones. So `tidelog:1:100:5:2+3,1+1` says that 102,
+    /// 103, 104 and 106 are finished. The next owner may skip those, unless their leader epoch is above EPOCH: then the log has lost
+    /// the finished records, and these are new ones. If it ignores the list, it only repeats records.
     #[prost(string, tag = "5")]
     pub metadata: ::prost::alloc::string::String,
     /// Id of the topic whose records were processed, 16 bytes. Where the topic of that name has another one (it was deleted, and

@@ -201,7 +201,7 @@ fn policy_has_its_room_beside_the_tags() {
 fn subscription_outlasts_its_queue_and_waits_for_the_same_owner() {
     let mut log = with_topic();
     let create = |log: &mut Log, number: u32, user: &str| {
-        let mut create = super::routing::declaration(number, false, &[]);
+        let mut create = routing::declaration(number, false, &[]);
         create.name = "payment".parse().unwrap();
         create.extras.declaration = None;
         create.extras.owner = Some(Box::new(crate::queue::QueueOwner {
