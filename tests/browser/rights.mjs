@@ -56,7 +56,7 @@ for (const [path, text, name, right, isDanger] of [
 await audit(page, 'queue-configs');
 
 // Ada sees only her own queues and subjects, and a queue's messages only with the right to read.
-tidelog('queue create hidden --topic orders --subject order.#');
+tidelog('queue create hidden --topic orders --from latest --subject order.#');
 const subjects = ['orders-key', 'salaries-key'].map((subject) => ({
   subject,
   version: 1,

@@ -136,7 +136,7 @@ async fn published_message_is_shown_found_and_sent_back() -> Result<()> {
         .call_all([declare("audit", Flag::Durable), bind("dead", "audit", "")])
         .await?;
     refused(&shop("queue redrive payment")?, 1, &["--from"])?;
-    tidelog.ok(&words("queue create reader --topic shop.payment"))?;
+    tidelog.ok(&words("queue create reader --topic shop.payment --from latest"))?;
     refused(
         &shop("queue redrive payment --from parking")?,
         1,

@@ -55,7 +55,9 @@ async fn life_cycle(client: &Client) -> Result<()> {
     let queue = Queue::create(client, "life", &[]).await?;
     let admin = &queue.admin;
     queue.send(&["a", "b", "c"]).await?;
-    admin.create_queue(NewQueue::new("life-late", ["life"])).await?;
+    admin
+        .create_queue(NewQueue::new("life-late", ["life"]).config("share.auto.offset.reset", "latest"))
+        .await?;
     let from_start = NewQueue::new("life-early", ["life"]).config("share.auto.offset.reset", "earliest");
     admin.create_queue(from_start).await?;
     let message = queue
@@ -377,7 +379,11 @@ async fn dead_letters_after_changes(client: &Client) -> Result<()> {
 
     admin.delete_queue(name).await?;
     admin
-        .create_queue(NewQueue::new(name, [name]).dead_letters("changed-dead"))
+        .create_queue(
+            NewQueue::new(name, [name])
+                .config("share.auto.offset.reset", "latest")
+                .dead_letters("changed-dead"),
+        )
         .await?;
     let redrive = async |preview, republish| {
         let redrive = v1::RedriveRequest {

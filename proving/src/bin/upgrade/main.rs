@@ -159,7 +159,7 @@ async fn upgrade(old: Option<&Path>, seconds: u64, bucket: Option<&Bucket>) -> R
     // This waits until every broker has applied the new level.
     run.client
         .admin()
-        .create_queue(NewQueue::new("later", [EVENTS]))
+        .create_queue(NewQueue::new("later", [EVENTS]).config("share.auto.offset.reset", "latest"))
         .await?;
     if level > before {
         is_refused(run.cluster.broker(1), old).await?;

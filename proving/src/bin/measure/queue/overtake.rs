@@ -39,7 +39,9 @@ pub(crate) async fn measure(options: &Options) -> Result<()> {
     let client = tidelog.client();
     let mut workers = Vec::new();
     for (name, (config, value), _) in QUEUES {
-        let queue = NewQueue::new(name, [BACKLOG]).config(config, value);
+        let queue = NewQueue::new(name, [BACKLOG])
+            .config("share.auto.offset.reset", "latest")
+            .config(config, value);
         client.admin().create_queue(queue).await?;
         workers.push(client.queue(name).build().await?);
     }

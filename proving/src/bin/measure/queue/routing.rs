@@ -87,7 +87,7 @@ pub(crate) async fn measure(options: &Options) -> Result<()> {
 }
 
 async fn create(client: &Client, number: u64) -> Result<()> {
-    let queue = NewQueue::new(format!("shop-{number}"), [TOPIC]);
+    let queue = NewQueue::new(format!("shop-{number}"), [TOPIC]).config("share.auto.offset.reset", "latest");
     let queue = queue.config("share.filter.subjects", format!("order.*.shop-{number}"));
     client.admin().create_queue(queue).await?;
     Ok(())

@@ -148,7 +148,10 @@ impl Tidelog {
         let (new, topic) = if self.is_for_jobs {
             (NewQueue::with_own_topic(&queue), queue.as_str())
         } else {
-            (NewQueue::new(&queue, [LONE]), LONE)
+            (
+                NewQueue::new(&queue, [LONE]).config("share.auto.offset.reset", "latest"),
+                LONE,
+            )
         };
         self.client.admin().create_queue(new).await?;
         let worker = self.worker(&queue, PREFETCH).await?;
