@@ -570,7 +570,7 @@ impl Machine for Coordinator {
                 group: join.group.clone(),
                 member: join.member.clone(),
             },
-            _ => Command::Disconnected { stream },
+            _ => Command::Broken { stream },
         };
         RefusalOutcome {
             effects: vec![Effect::End { stream, error }],

@@ -10,6 +10,7 @@ use super::{Context, lease};
 use crate::command::{Decision, Effect};
 use crate::errors;
 use crate::ids::{AssignmentVersion, MemberEpoch, MemberId, StreamId};
+use crate::limits::FAILOVER_SESSION;
 use crate::sessions::SessionChange;
 use crate::state::Group;
 use crate::subscription::Subscription;
@@ -106,13 +107,24 @@ pub(super) fn leave(context: Context<'_>, stream: StreamId, keep_instance: bool)
     draft.finish()
 }
 
+/// Keeps a member without a stream. One with a lease asks again soon, or else it has died.
 pub(super) fn renew(context: Context<'_>, group: &GroupId, member: &MemberId) -> Decision {
     let session = context.sessions.get(group, member);
+    let mut sessions = Vec::from_iter(session.map(|_| SessionChange::Renew(member.clone())));
+    if ends_with_its_connection(context, group, member) {
+        let by = context.now.monotonic + context.config.lease.max(FAILOVER_SESSION);
+        sessions.push(SessionChange::ExpireBy(member.clone(), by));
+    }
     Decision {
-        sessions: Vec::from_iter(session.map(|_| SessionChange::Renew(member.clone()))),
+        sessions,
         group: Some(group.clone()),
         ..Decision::default()
     }
+}
+
+fn ends_with_its_connection(context: Context<'_>, group: &GroupId, member: &MemberId) -> bool {
+    let known = context.state.group(group).and_then(|group| group.member(member));
+    known.is_some_and(|value| value.instance_id.is_none()) && context.sessions.uses_lease(group, member)
 }
 
 pub(super) fn disconnected(context: Context<'_>, stream: StreamId) -> Decision {
@@ -135,8 +147,7 @@ pub(super) fn broken(context: Context<'_>, stream: StreamId) -> Decision {
         return Decision::default();
     };
     let mut decision = disconnected(context, stream);
-    let known = context.state.group(group).and_then(|group| group.member(member));
-    if known.is_some_and(|value| value.instance_id.is_none()) && context.sessions.uses_lease(group, member) {
+    if ends_with_its_connection(context, group, member) {
         let by = context.now.monotonic + context.config.lease;
         decision
             .sessions

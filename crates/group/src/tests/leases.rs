@@ -100,6 +100,21 @@ fn member_that_still_holds_a_partition_gets_others_and_new_epochs() {
 }
 
 #[test]
+fn member_that_dies_while_the_log_refuses_records_is_soon_removed() {
+    let (stream, epoch) = (StreamId(1), MemberEpoch(1));
+    let join = Box::new(resuming());
+    for (refused, time) in [
+        (Command::Heartbeat { stream, epoch }, TERM),
+        (Command::Join { stream, join }, FAILOVER_SESSION),
+    ] {
+        let mut bench = group_of(leasing(1));
+        let error = Refusal::new(ErrorCode::NotEnoughReplicas, "");
+        bench.run(Coordinator::refused(&refused, error).then.unwrap());
+        assert_eq!(time_to_removal(&mut bench), time);
+    }
+}
+
+#[test]
 fn broken_connection_shortens_session() {
     let mut bench = group_of(leasing(1));
     bench.join(2, join(2));
@@ -187,9 +202,12 @@ fn member_stays_while_the_log_refuses_its_resumption() {
         stream: StreamId(2),
         join: Box::new(resuming()),
     };
-    let outcome = Coordinator::refused(&command, Refusal::new(ErrorCode::DiskFull, "full"));
-    bench.run(outcome.then.unwrap());
-    assert_eq!(time_to_removal(&mut bench), SESSION);
+    for _ in 0..2 * SESSION.as_secs() {
+        bench.pass(SECOND);
+        let outcome = Coordinator::refused(&command, Refusal::new(ErrorCode::DiskFull, "full"));
+        bench.run(outcome.then.unwrap());
+    }
+    assert_eq!(time_to_removal(&mut bench), FAILOVER_SESSION);
 }
 
 #[test]

@@ -125,7 +125,7 @@ impl<L: StateLog> GroupService<L> {
                 .iter_mut()
                 .filter(|one| rounds.is_stale(one, || caller.reader()))
             {
-                one.offset = Some(tidelog_types::Offset::ZERO);
+                one.offset = Some(Offset::ZERO);
             }
         }
         if is_alone && permit.is_none() && self.resets.note(caller, group) {
