@@ -9,7 +9,7 @@ use tidelog_cluster::image::ClusterImage;
 use tidelog_cluster::queue::{Filter, Precedence, QueueSettings};
 use tidelog_types::{Offset, TopicIdPartition};
 
-use crate::record::Spared;
+use crate::record::SparedRecords;
 use crate::report::{Counts, Phase, RecordReport};
 use crate::scan::{Scan, ScanResult, ScanStart};
 
@@ -50,7 +50,7 @@ pub struct PeekPage {
     pub next: Offset,
     /// Set if the queue has not scanned `next`: the filter there, and the offset at which it ends.
     pub unscanned: Option<(Arc<Filter>, Option<Offset>)>,
-    pub spared: Option<Spared>,
+    pub spared: Option<SparedRecords>,
 }
 
 impl Peek {

@@ -95,12 +95,12 @@ pub struct TimeRule {
     /// True if one of those configs had a longer time to live.
     pub shortens: bool,
     /// Set until the queue has scanned the records that waited when a policy shortened their life.
-    pub spared: Option<Spared>,
+    pub spared: Option<SparedRecords>,
 }
 
 /// The records that were appended before a policy's time to live, and keep the one that they had.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Spared {
+pub struct SparedRecords {
     /// Milliseconds since 1970.
     pub before_ms: i64,
     pub time_to_live: Option<Duration>,

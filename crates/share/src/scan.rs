@@ -18,7 +18,7 @@ use crate::arrivals::{MAX_MARKS, Mark};
 use crate::ids::Span;
 use crate::labels::{Labels, PRIORITY_HEADER, hash, significant};
 use crate::limits::{CREDIT_TERM, STEP_ENTRIES};
-use crate::record::Spared;
+use crate::record::SparedRecords;
 
 /// The header with the time before which no worker gets the record, in milliseconds since 1970.
 pub const DELIVER_AT_HEADER: &str = "tidelog.deliver-at";
@@ -45,7 +45,7 @@ pub struct Scan {
     /// The queue's delay and time to live. Both count from a record's append.
     pub delay: Duration,
     pub time_to_live: Option<Duration>,
-    pub spared: Option<Spared>,
+    pub spared: Option<SparedRecords>,
     pub filter: Arc<Filter>,
     /// The offset at which another filter takes over.
     pub until: Option<Offset>,
@@ -259,8 +259,8 @@ impl Runs {
     }
 
     /// Adds a record, unless it lies outside the scan or does not match. The time is that of its
-    /// append, the size is that of its value, and `key` returns the [`hash`] of its key. A malformed
-    /// header counts as absent. Of two headers with the same name, the last counts.
+    /// append, the size is that of its value, and `key` returns the [`hash`] of its key. A
+    /// malformed header counts as absent. Of two headers with the same name, the last counts.
     pub fn add<'a>(
         &mut self,
         (offset, born_ms, size_bytes): (Offset, i64, u32),

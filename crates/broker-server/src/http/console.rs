@@ -61,7 +61,7 @@ fn with_console(routes: Router, console: Router) -> Router {
 }
 
 /// Serves a console without a broker, to callers that name this host. All its paths begin with the
-/// secret `key`, because it acts with the login of whoever has started it.
+/// secret `key`, because it acts with the login of the user who has started it.
 pub async fn serve_alone(socket: TcpListener, console: Router, key: &str) -> io::Result<()> {
     let console = guard::guarding(with_console(Router::new(), console), Hosts::default());
     let refusal = "open the whole address that `tidelog console` has printed; it is new at each start\n";

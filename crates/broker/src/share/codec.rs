@@ -12,7 +12,8 @@ use tidelog_proto::storage::v1 as stored;
 use tidelog_proto::storage::v1::share_key::Kind as Key;
 use tidelog_proto::storage::v1::share_value::Kind as Value;
 use tidelog_share::record::{
-    Bounds, Change, DeadCause, Disposition, Duty, Entry, FinishedEntry, Spared, State, TimeRule, Visibility,
+    Bounds, Change, DeadCause, Disposition, Duty, Entry, FinishedEntry, SparedRecords, State, TimeRule,
+    Visibility,
 };
 use tidelog_share::{Filters, Grant, Labels, Place, Record, SessionId};
 use tidelog_types::{LeaderEpoch, Offset, PartitionIndex, QueueId, TopicId, TopicIdPartition};
@@ -154,15 +155,15 @@ fn bounds_to(bounds: Bounds) -> Value {
     })
 }
 
-pub(in crate::share) fn spared_to(spared: Spared) -> stored::ShareSpared {
+pub(in crate::share) fn spared_to(spared: SparedRecords) -> stored::ShareSpared {
     stored::ShareSpared {
         before_ms: spared.before_ms,
         time_to_live_ms: spared.time_to_live.map(|time| time.as_millis() as u64),
     }
 }
 
-pub(in crate::share) fn spared_from(spared: stored::ShareSpared) -> Spared {
-    Spared {
+pub(in crate::share) fn spared_from(spared: stored::ShareSpared) -> SparedRecords {
+    SparedRecords {
         before_ms: spared.before_ms,
         time_to_live: spared.time_to_live_ms.map(Duration::from_millis),
     }

@@ -124,7 +124,7 @@ pub(super) struct State {
     pub(super) error: Option<Error>,
     /// The start of the first transaction since the last commit, and the latest one's failure.
     pub(super) committing: Option<(Duration, Option<Error>)>,
-    /// The records that are read again after the cluster has refused their outputs, with the reason.
+    /// The records that are read again because their outputs were refused, with the reason.
     refused: BTreeMap<(TopicIdPartition, Offset), String>,
     departures: u64,
     taken_bytes: usize,

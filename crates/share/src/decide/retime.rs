@@ -12,7 +12,7 @@ use super::decision::{Builder, PartitionNote};
 use crate::ids::Span;
 use crate::limits::STEP_ENTRIES;
 use crate::partition::{Job, Partition};
-use crate::record::{Bounds, Spared, State, TimeRule, Visibility};
+use crate::record::{Bounds, SparedRecords, State, TimeRule, Visibility};
 use crate::scan::{ROUNDING_MS, Run, Scan, ScanResult, ScanStart};
 
 /// The longest delay of SQS, whose messages keep the delay with which they were sent.
@@ -44,7 +44,7 @@ impl Builder<'_> {
                     .spared
                     .filter(|_| lifetime(longest) > lifetime(new.time_to_live));
             } else if is_by_policy {
-                new.spared = Some(Spared {
+                new.spared = Some(SparedRecords {
                     before_ms: at.now.wall_ms,
                     time_to_live: longest,
                 });

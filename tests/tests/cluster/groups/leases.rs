@@ -10,6 +10,7 @@ use tidelog_client::{Client, Consumer, NewTopic, OffsetReset, Record};
 use tidelog_tests::cluster::{Cluster, Layout};
 use tidelog_tests::links::{ClientLinks, Outage, Slowness};
 use tidelog_tests::scenario::in_sync;
+use tidelog_tests::wait;
 use tidelog_toolkit::admin::AdminExt as _;
 use tokio::time::timeout;
 

@@ -4,14 +4,14 @@ use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-use tidelog_cluster::image::ClusterImage;
+use tidelog_cluster::image::{ClusterImage, TopicImage};
 use tidelog_fair::Party;
 use tidelog_group::starts::Reader;
-use tidelog_types::{AclOperation, BrokerId, ErrorCode, Refusal, UserName};
+use tidelog_types::{AclOperation, BrokerId, ErrorCode, Offset, PartitionIndex, Refusal, UserName};
 
 use super::authorizer::Authorizer;
+use super::next_fetches::NextFetches;
 use super::teams::Teams;
-use crate::service::log::next_fetches::NextFetches;
 
 /// Maximum stored length of a client id, in bytes. A client may send an id of any length, and the
 /// id stays in memory for the lifetime of its stream.
@@ -150,6 +150,17 @@ impl Caller {
             user: self.principal.user().cloned(),
             client_id: Arc::clone(&self.client_id),
             host: self.host(),
+        }
+    }
+
+    /// Notes where the caller will fetch next, if its connection remembers that.
+    pub(in crate::service) fn note_next_fetch(
+        &self,
+        partition: (&TopicImage, PartitionIndex),
+        offset: Offset,
+    ) {
+        if let Some(next) = &self.next_fetches {
+            next.set(|| (self.reader(), self.port), partition, offset);
         }
     }
 

@@ -11,6 +11,7 @@
 //! - [`caller`]: the caller's identity
 //! - [`authorizer`]: the rules and the state of quotas
 //! - `exchanges`: the rights of exchanges and publishers
+//! - [`next_fetches`]: a caller's positions between two fetches
 //! - `owner`: the rights of a queue's owner
 //! - `quota`, `storage`: apply quotas to a caller
 //! - [`teams`]: the teams of a user of single sign-on
@@ -19,6 +20,7 @@
 pub mod authorizer;
 pub mod caller;
 mod exchanges;
+pub mod next_fetches;
 mod owner;
 mod quota;
 mod storage;

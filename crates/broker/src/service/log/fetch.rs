@@ -12,7 +12,6 @@ use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{ErrorCode, Offset, PartitionIndex, Refusal, TopicIdPartition};
 use tokio::time::Instant;
 
-use super::next_fetches::NextFetches;
 use super::{LogService, plain, stale};
 use crate::partition::{FetchPermit, FetchRequest, FetchResponse, Interrupt, PartitionData};
 use crate::service::access::authorizer::Direction;
@@ -69,7 +68,7 @@ impl LogService {
             let id = self.partition_of(found, index)?;
             if stale::may_confuse(topic) {
                 self.check_position(caller, (found, index), (offset, has_epochs), &mut failed)?;
-                NextFetches::set(caller, (found, index), Offset::ZERO);
+                caller.note_next_fetch((found, index), Offset::ZERO);
             }
             *count += 1;
             Ok(id)
@@ -119,7 +118,7 @@ impl LogService {
                     *result = Err(refused.clone());
                 } else if stale::may_confuse(&topic) {
                     match result {
-                        Ok(data) => NextFetches::set(caller, (&found, id.partition), data.next_offset),
+                        Ok(data) => caller.note_next_fetch((&found, id.partition), data.next_offset),
                         Err(_) => failed.extend(stale::position(caller, (&found, id.partition), offset)),
                     }
                 }

@@ -4,7 +4,6 @@
 //! - [`session`]: keeps a reader's partitions between its fetches
 //! - [`plain`]: records outside a batch
 //! - `stale`: positions that readers bring from a deleted topic
-//! - [`next_fetches`]: the positions of readers that are between two fetches
 //! - `producer_ids`: allocates producer ids
 //! - [`leaders`]: queries local and remote partition leaders
 //! - [`succession`]: asks followers whether this broker still leads
@@ -14,7 +13,6 @@ pub mod delete_records;
 pub mod fetch;
 pub mod init_producer;
 pub mod leaders;
-pub mod next_fetches;
 pub mod offsets;
 pub mod plain;
 pub mod produce;
@@ -32,12 +30,12 @@ use tidelog_fair::Resources;
 use tidelog_metadata::Metadata;
 use tidelog_types::{ErrorCode, PartitionIndex, Refusal, TopicIdPartition, TopicPartition, plural};
 
-use self::next_fetches::NextFetches;
 use self::producer_ids::ProducerIds;
 use self::succession::Succession;
 use crate::metrics::Metrics;
 use crate::partition::ReplicaManager;
 use crate::service::access::Operation;
+use crate::service::access::next_fetches::NextFetches;
 use crate::service::{Caller, TopicRef};
 use crate::share::brokers::Brokers;
 use crate::share::dispatcher::Dispatcher;

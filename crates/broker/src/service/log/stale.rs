@@ -1,5 +1,8 @@
 //! Positions that readers bring from a deleted topic. [`tidelog_group::stale`] has the rules.
 
+use std::sync::{Arc, Weak};
+
+use futures::StreamExt as _;
 use tidelog_cluster::image::{ClusterImage, TopicImage};
 use tidelog_cluster::level::SEVENTH;
 use tidelog_group::stale::{StalePosition, StalePositions, Verdict, Visit};
@@ -7,7 +10,11 @@ use tidelog_types::{ErrorCode, Offset, PartitionIndex, Refusal};
 
 use super::LogService;
 use crate::service::access::Operation;
+use crate::service::access::next_fetches::NextFetches;
 use crate::service::{Caller, TopicRef};
+
+/// Number of connections whose positions are reported at a time.
+const MAX_REPORTS: usize = 32;
 
 /// False for a reader that sends both name and id, and so notices a new topic by itself.
 pub(super) const fn may_confuse(topic: &TopicRef) -> bool {
@@ -78,6 +85,40 @@ impl LogService {
         positions.retain(|one| one.port.is_none() || image.topic(one.topic_id).is_none());
         if image.feature_level >= SEVENTH && !positions.is_empty() {
             self.shared.brokers.report_stale(caller.reader(), positions).await;
+        }
+    }
+
+    /// Returns the positions of a new connection, which count until they are dropped.
+    pub fn note_next_fetches(&self) -> Arc<NextFetches> {
+        let (new, mut all) = (Arc::default(), self.shared.next_fetches.lock());
+        if all.len() == all.capacity() {
+            all.retain(|one| one.strong_count() > 0);
+            let open = all.len();
+            all.reserve(open);
+        }
+        all.push(Arc::downgrade(&new));
+        new
+    }
+
+    /// Reports the connections' positions to all brokers whenever their topic is deleted.
+    pub async fn report_next_fetches(self) {
+        let mut images = self.shared.metadata.subscribe();
+        let mut earlier = Arc::clone(&images.borrow_and_update());
+        while images.changed().await.is_ok() {
+            let image = Arc::clone(&images.borrow_and_update());
+            let delta = image.delta_since(&earlier);
+            earlier = Arc::clone(&image);
+            if delta.deleted_topics.is_empty() && delta.purged_topics.is_empty() {
+                continue;
+            }
+            let open = self.shared.next_fetches.lock().clone();
+            // A connection may read a topic that is newer than `image`.
+            let deleted = |one: Weak<NextFetches>| one.upgrade()?.take_deleted(&self.image());
+            let mut reports: Vec<_> = open.into_iter().filter_map(deleted).collect();
+            reports.retain(|_| image.feature_level >= SEVENTH);
+            let report = |(reader, positions)| self.shared.brokers.report_stale(reader, positions);
+            let reports = futures::stream::iter(reports);
+            reports.for_each_concurrent(MAX_REPORTS, report).await;
         }
     }
 }

@@ -148,7 +148,7 @@ fn calls_round_trip() {
             time_to_live: Some(2 * SECOND),
             filter: Filter::parse("a.*,#", "b=c").unwrap().into(),
             until: Some(Offset(0)),
-            spared: Some(tidelog_share::record::Spared {
+            spared: Some(tidelog_share::record::SparedRecords {
                 before_ms: 7,
                 time_to_live: Some(SECOND),
             }),
