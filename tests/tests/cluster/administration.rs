@@ -375,7 +375,7 @@ async fn prompts_on_terminal(program: &Program) -> Result<()> {
 }
 
 fn prompt_names_a_topics_queues(program: &Program) -> Result<()> {
-    program.ok(&["queue", "create", "reader", "--topic", "orders"])?;
+    program.ok(&["queue", "create", "reader", "--topic", "orders", "--from=latest"])?;
     let (code, prompt) = on_a_terminal(program, &["topic", "delete", "orders"], "n")?;
     assert_eq!(code, Some(1), "{prompt}");
     assert!(prompt.contains("read by queue reader?"), "{prompt}");

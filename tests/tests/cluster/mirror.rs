@@ -32,7 +32,7 @@ async fn nothing_but_the_mirror_writes_to_a_copy() -> Result<()> {
     let pair = Pair::start().await?;
     let (new, _mirror) = (&pair.new, pair.mirror(&[])?);
     pair.until_equal("orders").await?;
-    new.ok(&words("queue create orders --topic orders"))?;
+    new.ok(&words("queue create orders --topic orders --from latest"))?;
     new.ok(&words("exchange bind amq.fanout orders"))?;
     new.ok(&words("topic alter orders --config message.id.window.ms=60000"))?;
     for line in [

@@ -218,7 +218,7 @@ async fn deleted_queues_backlog(cluster: &Cluster) -> Result<()> {
         })
         .await?;
         assert_eq!(count(cluster, "held")?, 20);
-        run(cluster, "queue create held --if-not-exists")?;
+        run(cluster, "queue create held --from latest --if-not-exists")?;
     }
     Ok(())
 }

@@ -104,7 +104,7 @@ async fn living_member_keeps_its_place_when_its_coordinator_dies() -> Result<()>
         scene.signal_coordinator(signal).await?;
         // The next coordinator removes this member at the moment at which it would remove both.
         drop(scene.standby);
-        tidelog_tests::wait::until("the dead member's removal", TIMEOUT, async || {
+        wait::until("the dead member's removal", TIMEOUT, async || {
             let group = scene.client.admin().tools().describe_group(GROUP).await?;
             ensure!(group.members.len() == 1, "{group:?}");
             Ok(())

@@ -187,7 +187,7 @@ async fn shared_topics(tidelog: &Program) -> Result<()> {
     tidelog.ok(&words("queue alter two --dead-letters none"))?;
     says("queue delete one --with-topic", "topic failed stays")?;
     assert_eq!(field(tidelog, "queue peek failed", "/record/value")?, ["a"]);
-    tidelog.ok(&words("queue create reader --topic two"))?;
+    tidelog.ok(&words("queue create reader --topic two --from latest"))?;
     says("queue delete two reader --with-topic", "topic two deleted")
 }
 
@@ -252,7 +252,7 @@ async fn by_id(tidelog: &Program, sqs: &SqsClient) -> Result<()> {
 async fn on_a_topic(tidelog: &Program, client: &Client) -> Result<()> {
     tidelog.ok(&words("topic create orders -p 1"))?;
     tidelog.ok(&words(
-        "queue create paid --topic orders --header type=paid --order key",
+        "queue create paid --topic orders --from latest --header type=paid --order key",
     ))?;
     shows(tidelog, "topic describe orders", &["READ-BY-QUEUE paid"])?;
     shows(

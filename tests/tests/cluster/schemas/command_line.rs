@@ -58,7 +58,7 @@ async fn records_go_in_and_come_out_as_json() -> Result<()> {
         "avsc-key",
         &save(&cluster, "key.avsc", r#""string""#)?,
     ])?;
-    tidelog.ok(&words("queue create work --topic avsc"))?;
+    tidelog.ok(&words("queue create work --topic avsc --from latest"))?;
     produce(
         tidelog,
         "avsc -i json -k 42",
