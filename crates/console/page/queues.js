@@ -31,7 +31,7 @@ const createQueue = (page, topic, prefix) => {
       attempts: given(attempts),
       backoff: given(backoff),
       dead_letters: given(letters),
-      from: beginning.checked ? 'beginning' : undefined,
+      from: beginning.checked ? 'beginning' : 'latest',
     };
     await call('POST', ['queues'], { body });
     page.go(['queues', name]);
@@ -52,7 +52,7 @@ const createQueue = (page, topic, prefix) => {
     h(
       'label',
       { class: 'tick' },
-      h('input', { type: 'checkbox', name: 'beginning' }),
+      h('input', { type: 'checkbox', name: 'beginning', checked: true }),
       'Include the records that the topics already have',
     ),
   );

@@ -208,7 +208,7 @@ fn set_offsets(group: &str) -> Row {
 fn create_queue(f: &Fixture, name: &str) -> Row {
     api_with(
         "POST /queues",
-        json!({"name": name, "topics": f.each(100, long_name)}),
+        json!({"name": name, "topics": f.each(100, long_name), "from": "latest"}),
     )
 }
 
