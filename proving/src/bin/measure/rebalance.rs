@@ -172,8 +172,10 @@ fn print(what: &str, times: &mut [Duration]) {
 /// Runs one join and leave. Returns how long the new member waited, and the longest gap in the
 /// partitions that did not move.
 async fn join_once(cluster: &Cluster, settled: &[Member], number: usize) -> Result<(Duration, Duration)> {
-    let quiet = Instant::now();
+    let since = Instant::now();
     wait::until("two members to share all partitions", TIMEOUT, async || {
+        // A member may still have read a partition that it was about to give up.
+        let quiet = since + since.elapsed().saturating_sub(AFTERWARDS);
         let shares = settled
             .iter()
             .map(|member| member.since(quiet).len())
