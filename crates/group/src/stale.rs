@@ -9,8 +9,9 @@
 //! A client without leader epochs may have dropped the records that it had fetched, so each of its
 //! first fetches up to that position is refused, unless a lookup or its group has named the offset.
 //!
-//! Several programs may be one reader, so each connection counts. An exact position ends once as
-//! many connections have started, and a range once as many were refused and have started again.
+//! Several programs may be one reader, so each connection counts. Until one of them has read the
+//! new topic, every leader refuses the old positions, however late they come. After that, only the
+//! first leader can tell the connections apart, and does so while the topic is young.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -28,28 +29,39 @@ const MAX_POSITIONS: usize = 100_000;
 /// Maximum number of one reader's positions in a partition.
 const MAX_CONNECTIONS: usize = 16;
 /// Time for which a position waits for the next topic of its name.
-const WAIT_TIME: Duration = Duration::from_hours(35 * 24);
+pub const WAIT_TIME: Duration = Duration::from_hours(35 * 24);
 
-/// A reader's last position in a deleted topic.
+/// A report about a reader's position, which goes to all brokers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StalePosition {
     pub topic: TopicName,
     pub topic_id: TopicId,
     pub partition: PartitionIndex,
     pub offset: Offset,
-    /// The port of the reader's connection. `None` says that `offset` is valid in the new topic, or
-    /// with the offset 0 that all of the reader's connections have started there.
-    pub port: Option<u16>,
+    pub kind: Kind,
+}
+
+/// The meaning of a [`StalePosition`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Kind {
+    /// The reader's connection with this port was at the offset when the topic was deleted.
+    Deleted(u16),
+    /// The reader has the offset from its group, so it is valid in the new topic.
+    Valid,
+    /// One of the reader's connections has read the new topic.
+    Started,
+    /// All connections that had a position have given it up.
+    Over,
 }
 
 impl StalePosition {
-    pub fn valid(topic: &TopicImage, partition: PartitionIndex, offset: Offset) -> Self {
+    pub fn new((topic, partition): (&TopicImage, PartitionIndex), offset: Offset, kind: Kind) -> Self {
         Self {
             topic: topic.name.clone(),
             topic_id: topic.id,
             partition,
             offset,
-            port: None,
+            kind,
         }
     }
 }
@@ -57,9 +69,8 @@ impl StalePosition {
 /// The answer to a fetch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict {
-    Serve,
-    /// The fetch is served, and all brokers must learn that the reader has started.
-    Withdraw,
+    /// The fetch is served, once all brokers have this report.
+    Serve(Option<Kind>),
     /// The fetch gets OFFSET_OUT_OF_RANGE.
     Refuse,
 }
@@ -72,8 +83,8 @@ struct Entry {
     offsets: BTreeMap<u16, Offset>,
     /// The connections to the new leader.
     ports: BTreeMap<u16, Port>,
-    /// See [`StalePosition::port`].
     valid: BTreeSet<Offset>,
+    has_started: bool,
 }
 
 #[derive(Debug, Default)]
@@ -90,24 +101,25 @@ impl Entry {
         self.offsets.values().any(|own| *own == offset)
     }
 
-    fn have_all_started(&self, counts: fn(&Port) -> bool) -> bool {
-        let started = self
-            .ports
-            .values()
-            .filter(|port| port.fetched.is_some() && counts(port));
+    fn have_all_started(&self, counts: impl Fn(u16, &Port) -> bool) -> bool {
+        let ports = self.ports.iter();
+        let started = ports.filter(|(number, port)| port.fetched.is_some() && counts(**number, port));
         started.count() >= self.offsets.len()
-    }
-
-    /// Like [`Self::covers`], until as many connections have started as were noted.
-    fn has(&self, offset: Offset) -> bool {
-        self.covers(offset) && !self.valid.contains(&Offset::ZERO) && !self.have_all_started(|_| true)
     }
 
     fn covers(&self, offset: Offset) -> bool {
         offset > Offset::ZERO
             && self.offsets.values().any(|own| offset <= *own)
             && !self.valid.contains(&offset)
-            && !self.have_all_started(|port| port.was_refused)
+    }
+
+    /// Applies a report about the new topic. Returns true if it was news.
+    fn learn(&mut self, position: &StalePosition) -> bool {
+        match position.kind {
+            Kind::Valid if self.valid.len() < MAX_CONNECTIONS => self.valid.insert(position.offset),
+            Kind::Started => !std::mem::replace(&mut self.has_started, true),
+            _ => !std::mem::take(&mut self.offsets).is_empty(),
+        }
     }
 
     /// True if a connection has this offset from the new topic. A client may look it up on another
@@ -136,27 +148,27 @@ pub struct Visit<'a> {
     port: u16,
     topic: &'a TopicImage,
     partition: PartitionIndex,
+    is_young: bool,
 }
 
-/// True if requests for this topic may carry a stale position. Later on, an equal offset is more
-/// likely to be one of its own.
-pub fn may_have_stale(topic: &TopicImage, now_ms: impl FnOnce() -> i64) -> bool {
-    let is_young = |created_ms: i64| now_ms().abs_diff(created_ms) < YOUNG_MS;
-    topic.configs.first_epoch() > LeaderEpoch(0) && topic.id.created_ms().is_some_and(is_young)
+/// True if a topic was deleted before this one was created.
+pub fn may_have_stale(topic: &TopicImage) -> bool {
+    topic.configs.first_epoch() > LeaderEpoch(0)
 }
 
 impl<'a> Visit<'a> {
-    /// The caller has checked [`may_have_stale`].
-    pub const fn new(
+    pub fn new(
         (reader, port): (&'a Reader, u16),
-        topic: &'a TopicImage,
-        partition: PartitionIndex,
+        (topic, partition): (&'a TopicImage, PartitionIndex),
+        now_ms: i64,
     ) -> Self {
+        let is_young = |created_ms: i64| now_ms.abs_diff(created_ms) < YOUNG_MS;
         Self {
             reader,
             port,
             topic,
             partition,
+            is_young: topic.id.created_ms().is_some_and(is_young),
         }
     }
 
@@ -177,6 +189,10 @@ pub struct StalePositions {
 }
 
 impl StalePositions {
+    pub fn is_empty(&self) -> bool {
+        self.readers.is_empty()
+    }
+
     /// Notes a reader's positions, and keeps in the list those that were unknown.
     pub fn note(&mut self, reader: &Arc<Reader>, positions: &mut Vec<StalePosition>, now: Duration) {
         if self.count >= MAX_POSITIONS {
@@ -185,16 +201,10 @@ impl StalePositions {
         let own = self.readers.entry(Arc::clone(reader)).or_default();
         positions.retain(|position| {
             let key = (position.topic.clone(), position.partition);
-            let Some(port) = position.port else {
-                let entry = own
-                    .get_mut(&key)
-                    .filter(|entry| entry.topic_id != position.topic_id);
-                return entry.is_some_and(|entry| {
-                    if entry.valid.len() >= MAX_CONNECTIONS {
-                        entry.offsets.clear();
-                    }
-                    entry.valid.len() <= MAX_CONNECTIONS && entry.valid.insert(position.offset)
-                });
+            let Kind::Deleted(port) = position.kind else {
+                let entry = own.get_mut(&key);
+                return entry
+                    .is_some_and(|entry| entry.topic_id != position.topic_id && entry.learn(position));
             };
             if own.get(&key).is_none_or(|old| old.topic_id != position.topic_id) {
                 let entry = Entry {
@@ -203,6 +213,7 @@ impl StalePositions {
                     offsets: BTreeMap::new(),
                     ports: BTreeMap::new(),
                     valid: BTreeSet::new(),
+                    has_started: false,
                 };
                 self.count += usize::from(own.insert(key.clone(), entry).is_none());
             }
@@ -224,15 +235,14 @@ impl StalePositions {
 
     /// Notes a fetch. `has_epochs` is true if the client sends leader epochs.
     pub fn fetched(&mut self, visit: Visit<'_>, offset: Offset, has_epochs: bool) -> Verdict {
-        let Some(entry) = self.entry(visit) else {
-            return Verdict::Serve;
+        let Some(entry) = self.entry(visit).filter(|entry| !entry.offsets.is_empty()) else {
+            return Verdict::Serve(None);
         };
-        let is_stale = if has_epochs {
-            entry.is_noted(offset) && entry.has(offset)
-        } else {
-            entry.covers(offset)
-        };
-        let is_refused = is_stale && !entry.explains(visit.port, offset) && visit.has_first_leader();
+        let is_exact = entry.is_noted(offset) && !entry.have_all_started(|_, _| true);
+        let is_refused = entry.covers(offset)
+            && (is_exact || !has_epochs)
+            && (!entry.has_started || (visit.is_young && visit.has_first_leader()))
+            && !entry.explains(visit.port, offset);
         match entry.port(visit.port) {
             Some(port) if is_refused => {
                 port.was_refused = true;
@@ -241,13 +251,10 @@ impl StalePositions {
             Some(port) => port.fetched = Some(offset),
             None => {}
         }
-        if entry.have_all_started(|_| true)
-            && !entry.valid.contains(&Offset::ZERO)
-            && !entry.offsets.is_empty()
-        {
-            Verdict::Withdraw
+        if entry.have_all_started(|number, port| port.was_refused || entry.offsets.contains_key(&number)) {
+            Verdict::Serve(Some(Kind::Over))
         } else {
-            Verdict::Serve
+            Verdict::Serve((!entry.has_started).then_some(Kind::Started))
         }
     }
 
@@ -264,14 +271,18 @@ impl StalePositions {
         }
     }
 
-    /// True if a commit of this offset must be one of the deleted topic.
-    pub fn has(&mut self, visit: Visit<'_>, offset: Offset) -> bool {
-        self.entry(visit).is_some_and(|entry| entry.has(offset))
+    /// True if a commit of this offset counts as one of the deleted topic. Its connection was
+    /// `opened` at that time, and belongs to a new program if that was after the deletion.
+    pub fn has(&mut self, visit: Visit<'_>, offset: Offset, opened: Duration) -> bool {
+        self.entry(visit).is_some_and(|entry| {
+            entry.covers(offset) && (!entry.has_started || (visit.is_young && opened < entry.noted))
+        })
     }
 
     /// True if a fetch from this offset might be refused.
     pub fn covers(&mut self, visit: Visit<'_>, offset: Offset) -> bool {
-        self.entry(visit).is_some_and(|entry| entry.covers(offset))
+        self.entry(visit)
+            .is_some_and(|entry| entry.covers(offset) && (!entry.has_started || visit.is_young))
     }
 
     /// Drops the positions that are too old.
@@ -306,22 +317,60 @@ mod tests {
     use super::*;
     use crate::tests::p;
 
-    fn note(stale: &mut StalePositions, user: &str, indexes: std::ops::Range<u32>) -> usize {
-        let reader = Arc::new(Reader {
+    fn reader(user: &str) -> Arc<Reader> {
+        Arc::new(Reader {
             user: user.parse().ok(),
             client_id: "billing".into(),
             host: String::new(),
-        });
+        })
+    }
+
+    fn note(stale: &mut StalePositions, user: &str, indexes: std::ops::Range<u32>) -> usize {
         let position = |index| StalePosition {
             topic: "orders".parse().unwrap(),
             topic_id: p(1, 0).topic_id,
             partition: PartitionIndex(index),
             offset: Offset(5),
-            port: Some(1),
+            kind: Kind::Deleted(1),
         };
         let mut positions = indexes.map(position).collect();
-        stale.note(&reader, &mut positions, Duration::ZERO);
+        stale.note(&reader(user), &mut positions, Duration::ZERO);
         positions.len()
+    }
+
+    /// The topic has no partition in the image, so its leader is not the first.
+    #[test]
+    fn late_reader_is_refused_by_any_leader_until_it_has_started() {
+        let topic = TopicImage {
+            id: TopicId::created_at(0, [2; 10]),
+            name: "orders".parse().unwrap(),
+            partitions: Vec::new(),
+            configs: tidelog_cluster::configs::TopicConfigs::default().with_first_epoch(LeaderEpoch(1)),
+            deletion: None,
+            is_internal: false,
+            creator: None,
+        };
+        let (reader, partition) = (reader("ada"), (&topic, PartitionIndex(0)));
+        let visit = |port| Visit::new((&reader, port), partition, 100 * YOUNG_MS as i64);
+        let [mut leader, mut next_leader] = [(); 2].map(|()| StalePositions::default());
+        for broker in [&mut leader, &mut next_leader] {
+            note(broker, "ada", 0..1);
+            assert!(broker.has(visit(0), Offset(4), Duration::MAX));
+        }
+
+        assert_eq!(leader.fetched(visit(7), Offset(4), false), Verdict::Refuse);
+        assert!(leader.starts_again(visit(7)));
+        leader.found(visit(7), Offset::ZERO);
+        let verdict = leader.fetched(visit(7), Offset::ZERO, false);
+        assert_eq!(verdict, Verdict::Serve(Some(Kind::Over)));
+
+        let started = StalePosition::new(partition, Offset::ZERO, Kind::Started);
+        next_leader.note(&reader, &mut vec![started], Duration::ZERO);
+        assert_eq!(
+            next_leader.fetched(visit(8), Offset(4), false),
+            Verdict::Serve(None)
+        );
+        assert!(!next_leader.has(visit(0), Offset(4), Duration::ZERO));
     }
 
     #[test]

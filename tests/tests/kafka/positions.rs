@@ -310,6 +310,14 @@ async fn consumer_that_dropped_its_buffer_starts_again_even_behind_a_neighbour()
     );
     let mut reconnected = Member::alone(&address, "mail", &[0]).await?;
     assert_eq!(reconnected.error_at(3).await?, 0);
+    paused.commit(3).await?;
+    assert_eq!(
+        paused.offsets().await?,
+        [0],
+        "its connection is from before the deletion"
+    );
+    wait::until("a coordinator", TIMEOUT, async || neighbour.commit(3).await).await?;
+    assert_eq!(neighbour.offsets().await?, [3]);
     assert_eq!(paused.error_at(2).await?, OFFSET_OUT_OF_RANGE);
     assert_eq!(paused.begin().await?, [0]);
     Ok(())

@@ -95,15 +95,17 @@ impl ReplicaManager {
     pub(crate) fn with_stale<T>(
         &self,
         (reader, port): (impl FnOnce() -> Reader, u16),
-        (topic, partition): (&TopicImage, PartitionIndex),
+        partition: (&TopicImage, PartitionIndex),
         rule: impl FnOnce(&mut StalePositions, Visit<'_>) -> T,
     ) -> Option<T> {
-        may_have_stale(topic, || self.clock().stamp_ms()).then(|| {
-            rule(
-                &mut self.context.stale.lock(),
-                Visit::new((&reader(), port), topic, partition),
-            )
-        })
+        let stale = may_have_stale(partition.0).then(|| self.context.stale.lock());
+        let (mut stale, now_ms) = (stale.filter(|stale| !stale.is_empty())?, self.clock().stamp_ms());
+        Some(rule(&mut stale, Visit::new((&reader(), port), partition, now_ms)))
+    }
+
+    /// Converts an instant to the clock of the stale positions.
+    pub(crate) fn time_of(&self, instant: Instant) -> Duration {
+        self.context.now().saturating_sub(instant.elapsed())
     }
 
     /// Returns for each position why its log start last rose, and the first record from there on.

@@ -1,6 +1,7 @@
 //! The metadata, and one broker that leads all partitions.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 use std::time::Duration;
 
 use tidelog_cluster::command::{
@@ -11,7 +12,7 @@ use tidelog_cluster::{BrokerIncarnation, ClusterImage, Command, FeatureLevel, Me
 use tidelog_coordinator::Now;
 use tidelog_group::holds::{Demand, Disk, HeldLog, Needs, Pressure, give_way};
 use tidelog_group::progress::{self, Logs, waits_for_groups};
-use tidelog_group::stale::{StalePositions, Visit, may_have_stale};
+use tidelog_group::stale::{StalePosition, StalePositions, Verdict, Visit, may_have_stale};
 use tidelog_group::starts::{Reader, Starts};
 use tidelog_history::account::{RecordId, Retention, WEEK};
 use tidelog_replica::retention::{Moment, Policy, plan_with_hold, start_for_size};
@@ -187,8 +188,18 @@ impl Leaders {
         rule: impl FnOnce(&mut StalePositions, Visit<'_>) -> T,
     ) -> Option<T> {
         let topic = self.image.topic(id.topic_id)?;
-        may_have_stale(topic, || self.now.wall_ms)
-            .then(|| rule(&mut self.stale, Visit::new((reader, 0), topic, id.partition)))
+        let visit = Visit::new((reader, 0), (topic, id.partition), self.now.wall_ms);
+        may_have_stale(topic).then(|| rule(&mut self.stale, visit))
+    }
+
+    /// Notes a fetch. Returns true if its offset belongs to a deleted topic.
+    pub(super) fn refuses(&mut self, reader: &Arc<Reader>, id: TopicIdPartition, offset: Offset) -> bool {
+        let verdict = self.with_stale(reader, id, |stale, visit| stale.fetched(visit, offset, true));
+        if let (Some(Verdict::Serve(Some(kind))), Some(topic)) = (verdict, self.image.topic(id.topic_id)) {
+            let report = StalePosition::new((topic, id.partition), offset, kind);
+            self.stale.note(reader, &mut vec![report], self.now.monotonic);
+        }
+        verdict == Some(Verdict::Refuse)
     }
 
     pub(super) fn delete(&mut self, topic_id: TopicId, at_once: bool) {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidelog_group::stale::{StalePosition, StalePositions, Verdict};
+use tidelog_group::stale::{Kind, StalePosition, StalePositions};
 use tidelog_group::starts::{Lookup, Reader};
 use tidelog_group::{Command, MemberEpoch, MemberId, OffsetToCommit, Reply};
 use tidelog_types::{GroupId, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicIdPartition, TopicName};
@@ -130,7 +130,7 @@ impl Reading {
                     .topic_id,
                 partition: named.1,
                 offset: Some(cursor.position?.0).filter(|offset| *offset > Offset::ZERO)?,
-                port: Some(0),
+                kind: Kind::Deleted(0),
             })
         });
         let (mut positions, now) = (positions.collect(), site.leaders.now.monotonic);
@@ -192,8 +192,9 @@ impl Reading {
                 let id = site.leaders.resolve(&one.topic, one.partition);
                 let bare = id.zip(one.offset).filter(|_| one.leader_epoch.is_none());
                 let is_stale = |(id, offset)| {
-                    site.leaders
-                        .with_stale(&self.reader, id, |stale, visit| stale.has(visit, offset))
+                    site.leaders.with_stale(&self.reader, id, |stale, visit| {
+                        stale.has(visit, offset, Duration::MAX)
+                    })
                 };
                 if bare.and_then(is_stale) == Some(true) {
                     one.offset = Some(Offset::ZERO);
@@ -272,12 +273,9 @@ impl Fetch<'_> {
             }
         }
         let leaders = &mut site.leaders;
-        if leaders.with_stale(self.reader, id, |stale, visit| stale.fetched(visit, offset, true))
-            == Some(Verdict::Refuse)
-        {
+        if leaders.refuses(self.reader, id, offset) {
             (offset, epoch) = self.look_up(site);
-            site.leaders
-                .with_stale(self.reader, id, |stale, visit| stale.fetched(visit, offset, true));
+            site.leaders.refuses(self.reader, id, offset);
             if self.program.library.protocol == Protocol::Assign {
                 cursor.origin = Some(id.topic_id);
             }

@@ -121,10 +121,7 @@ impl<L: StateLog> GroupService<L> {
         let mut deed = None;
         let is_alone = member.is_none() && !is_empty;
         if let Some(rounds) = self.rounds.as_ref().filter(|_| is_alone && permit.is_none()) {
-            for one in offsets
-                .iter_mut()
-                .filter(|one| rounds.is_stale(one, || caller.reader()))
-            {
+            for one in offsets.iter_mut().filter(|one| rounds.is_stale(one, caller)) {
                 one.offset = Some(Offset::ZERO);
             }
         }

@@ -16,7 +16,7 @@ use tidelog_group::assigners::Assigners;
 use tidelog_group::beginnings::Beginnings;
 use tidelog_group::holds::{Pause, give_way};
 use tidelog_group::progress::{GroupPositions, Log, Logs, Passage, Report, Tracker};
-use tidelog_group::stale::{StalePosition, StalePositions, Visit};
+use tidelog_group::stale::{Kind, StalePosition, StalePositions, Visit};
 use tidelog_group::starts::{Reader, TURN_TIME};
 use tidelog_group::{Observation, OffsetToCommit};
 use tidelog_metadata::Metadata;
@@ -29,6 +29,7 @@ use crate::coordinator::ReplicaLog;
 use crate::group::Groups;
 use crate::metrics::GroupStats;
 use crate::partition::ReplicaManager;
+use crate::service::Caller;
 use crate::service::access::authorizer::Authorizer;
 use crate::service::log::leaders::Leaders;
 use crate::share::brokers::Brokers;
@@ -216,12 +217,17 @@ impl GroupRounds {
     }
 
     /// True if a commit without a member has an offset of its reader in a deleted topic.
-    pub(super) fn is_stale(&self, commit: &OffsetToCommit, reader: impl FnOnce() -> Reader) -> bool {
+    pub(super) fn is_stale(&self, commit: &OffsetToCommit, caller: &Caller) -> bool {
+        let opened = caller
+            .next_fetches
+            .as_ref()
+            .map(|own| self.replicas.time_of(own.opened));
+        let (reader, opened) = (|| caller.reader(), opened.unwrap_or(Duration::MAX));
         let image = self.metadata.image();
         let is_bare = commit.topic_id.is_none() && commit.leader_epoch.is_none();
         let found = image.topic_by_name(&commit.topic).zip(commit.offset);
         found.filter(|_| is_bare).is_some_and(|(topic, offset)| {
-            let has = |stale: &mut StalePositions, visit: Visit<'_>| stale.has(visit, offset);
+            let has = |stale: &mut StalePositions, visit: Visit<'_>| stale.has(visit, offset, opened);
             self.replicas
                 .with_stale((reader, 0), (topic, commit.partition), has)
                 == Some(true)
@@ -238,7 +244,7 @@ impl GroupRounds {
             let has = self
                 .replicas
                 .with_stale((|| reader.clone(), 0), (topic, id.partition), has)?;
-            has.then(|| StalePosition::valid(topic, id.partition, offset))
+            has.then(|| StalePosition::new((topic, id.partition), offset, Kind::Valid))
         });
         let withdrawn: Vec<_> = withdrawn.collect();
         if !withdrawn.is_empty() {

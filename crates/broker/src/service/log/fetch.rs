@@ -51,6 +51,9 @@ impl LogService {
         let mut runs: Vec<(TopicRef, Arc<TopicImage>, usize)> = Vec::new();
         let image = self.image();
         let mut failed = Vec::new();
+        if let Some(next) = &caller.next_fetches {
+            next.note_fetch();
+        }
         let has_epochs = request
             .partitions
             .iter()
@@ -129,7 +132,7 @@ impl LogService {
                 && image.topic(found.id).is_none()
             {
                 failed.extend(
-                    next.take_deleted(&image)
+                    next.take_deleted(&|id| image.topic(id).is_none())
                         .into_iter()
                         .flat_map(|(_, positions)| positions),
                 );

@@ -22,9 +22,8 @@ mod stale;
 pub mod succession;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
-use parking_lot::Mutex;
 use tidelog_cluster::image::{ClusterImage, TopicImage};
 use tidelog_fair::Resources;
 use tidelog_metadata::Metadata;
@@ -35,7 +34,7 @@ use self::succession::Succession;
 use crate::metrics::Metrics;
 use crate::partition::ReplicaManager;
 use crate::service::access::Operation;
-use crate::service::access::next_fetches::NextFetches;
+use crate::service::access::next_fetches::Connections;
 use crate::service::{Caller, TopicRef};
 use crate::share::brokers::Brokers;
 use crate::share::dispatcher::Dispatcher;
@@ -62,7 +61,7 @@ struct LogServiceInner {
     validator: Arc<BatchValidator>,
     transactions: TransactionCoordinators,
     metrics: Arc<Metrics>,
-    next_fetches: Mutex<Vec<Weak<NextFetches>>>,
+    connections: Connections,
 }
 
 /// A resolved partition for which the metadata names no leader other than this broker.
@@ -89,7 +88,7 @@ impl LogService {
             validator,
             transactions,
             metrics,
-            next_fetches: Mutex::default(),
+            connections: Connections::default(),
         };
         Self {
             shared: Arc::new(shared),

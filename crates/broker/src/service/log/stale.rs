@@ -1,11 +1,11 @@
 //! Positions that readers bring from a deleted topic. [`tidelog_group::stale`] has the rules.
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 use futures::StreamExt as _;
 use tidelog_cluster::image::{ClusterImage, TopicImage};
 use tidelog_cluster::level::SEVENTH;
-use tidelog_group::stale::{StalePosition, StalePositions, Verdict, Visit};
+use tidelog_group::stale::{Kind, StalePosition, StalePositions, Verdict, Visit};
 use tidelog_types::{ErrorCode, Offset, PartitionIndex, Refusal};
 
 use super::LogService;
@@ -24,13 +24,10 @@ pub(super) const fn may_confuse(topic: &TopicRef) -> bool {
 /// Returns a caller's position, unless it is at the start anyway.
 pub(super) fn position(
     caller: &Caller,
-    (topic, partition): (&TopicImage, PartitionIndex),
+    partition: (&TopicImage, PartitionIndex),
     offset: Offset,
 ) -> Option<StalePosition> {
-    (offset > Offset::ZERO).then(|| StalePosition {
-        port: Some(caller.port),
-        ..StalePosition::valid(topic, partition, offset)
-    })
+    (offset > Offset::ZERO).then(|| StalePosition::new(partition, offset, Kind::Deleted(caller.port)))
 }
 
 /// Returns the position of a fetch whose topic was not found, if that topic is a deleted one.
@@ -65,8 +62,8 @@ impl LogService {
             .shared
             .replicas
             .with_stale((|| caller.reader(), caller.port), partition, fetched);
-        if verdict == Some(Verdict::Withdraw) {
-            reports.push(StalePosition::valid(partition.0, partition.1, Offset::ZERO));
+        if let Some(Verdict::Serve(Some(kind))) = verdict {
+            reports.push(StalePosition::new(partition, offset, kind));
         }
         if verdict != Some(Verdict::Refuse) {
             return Ok(());
@@ -82,22 +79,15 @@ impl LogService {
     /// The response waits for that, so that the next leader knows them before the reader comes.
     pub(super) async fn report_stale(&self, caller: &Caller, mut positions: Vec<StalePosition>) {
         let image = self.image();
-        positions.retain(|one| one.port.is_none() || image.topic(one.topic_id).is_none());
+        positions.retain(|one| !matches!(one.kind, Kind::Deleted(_)) || image.topic(one.topic_id).is_none());
         if image.feature_level >= SEVENTH && !positions.is_empty() {
             self.shared.brokers.report_stale(caller.reader(), positions).await;
         }
     }
 
-    /// Returns the positions of a new connection, which count until they are dropped.
+    /// Returns the positions of a new connection.
     pub fn note_next_fetches(&self) -> Arc<NextFetches> {
-        let (new, mut all) = (Arc::default(), self.shared.next_fetches.lock());
-        if all.len() == all.capacity() {
-            all.retain(|one| one.strong_count() > 0);
-            let open = all.len();
-            all.reserve(open);
-        }
-        all.push(Arc::downgrade(&new));
-        new
+        self.shared.connections.open()
     }
 
     /// Reports the connections' positions to all brokers whenever their topic is deleted.
@@ -111,10 +101,9 @@ impl LogService {
             if delta.deleted_topics.is_empty() && delta.purged_topics.is_empty() {
                 continue;
             }
-            let open = self.shared.next_fetches.lock().clone();
             // A connection may read a topic that is newer than `image`.
-            let deleted = |one: Weak<NextFetches>| one.upgrade()?.take_deleted(&self.image());
-            let mut reports: Vec<_> = open.into_iter().filter_map(deleted).collect();
+            let is_deleted = |id| image.topic(id).is_none() && self.image().topic(id).is_none();
+            let mut reports = self.shared.connections.take_deleted(&is_deleted);
             reports.retain(|_| image.feature_level >= SEVENTH);
             let report = |(reader, positions)| self.shared.brokers.report_stale(reader, positions);
             let reports = futures::stream::iter(reports);

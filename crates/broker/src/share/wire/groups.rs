@@ -4,13 +4,18 @@ use std::sync::Arc;
 
 use tidelog_group::holds::{Disk, Needs};
 use tidelog_group::progress::FirstRecord;
-use tidelog_group::stale::StalePosition;
+use tidelog_group::stale::{Kind, StalePosition};
 use tidelog_group::starts::{Jump, Reader, Start, TurnRequest};
 use tidelog_proto::internal::v1 as peer;
 use tidelog_types::{Offset, PartitionIndex, SkipReason, TopicIdPartition};
 
 use super::parts::{duration, ms, partition_from, partition_to};
 use crate::share::calls::{Answer, Backlog, Call};
+
+/// The kinds of a stale position that have no port.
+const VALID: u64 = 1 << 16;
+const STARTED: u64 = VALID + 1;
+const OVER: u64 = VALID + 2;
 
 pub(super) fn position_to((partition, offset): (TopicIdPartition, Offset)) -> peer::ShareRange {
     peer::ShareRange {
@@ -112,7 +117,12 @@ pub(super) fn stale_to(reader: &Reader, positions: &[StalePosition]) -> peer::Sh
         let (topic_id, partition) = (one.topic_id, one.partition);
         let range = position_to((TopicIdPartition { topic_id, partition }, one.offset));
         peer::ShareRange {
-            last: one.port.map_or(u64::MAX, u64::from),
+            last: match one.kind {
+                Kind::Deleted(port) => port.into(),
+                Kind::Valid => VALID,
+                Kind::Started => STARTED,
+                Kind::Over => OVER,
+            },
             ..range
         }
     };
@@ -133,7 +143,12 @@ pub(super) fn stale_from(call: peer::ShareStale) -> Option<Call> {
             topic_id: id.topic_id,
             partition: id.partition,
             offset,
-            port: range.last.try_into().ok(),
+            kind: match range.last {
+                VALID => Kind::Valid,
+                STARTED => Kind::Started,
+                OVER => Kind::Over,
+                port => Kind::Deleted(port.try_into().ok()?),
+            },
         })
     });
     let positions = positions.collect::<Option<_>>()?;

@@ -200,7 +200,7 @@ fn calls_round_trip() {
                 topic_id: partition().topic_id,
                 partition: PartitionIndex(3),
                 offset: Offset(6),
-                port: Some(4711),
+                kind: tidelog_group::stale::Kind::Deleted(4711),
             }],
         ),
         Call::Disk,
