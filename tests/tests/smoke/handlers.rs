@@ -202,6 +202,26 @@ async fn stop_commits_no_input_of_a_handler_that_it_cancels() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn transactional_runner_creates_its_deleted_dead_letter_topic_again() -> Result<()> {
+    let (_cluster, client) = start(1, &["orders", "invoices"]).await?;
+    send(&client, "orders", "a:0").await?;
+    let runner = client.group("billing").topics(["orders"]).dead_letters("dead");
+    let mut seen = Ok(());
+    let steps = async {
+        becomes(&client, "invoices", &["0"]).await?;
+        client.admin().delete_topic("dead").await?;
+        send(&client, "orders", "a:bad a:2").await?;
+        becomes(&client, "invoices", &["0", "2"]).await
+    };
+    let bill = async |Json(id): Json<u32>| Ok([Record::to("invoices").json(&id)?]);
+    runner
+        .run_transactional("billing-1", async { seen = steps.await }, bill)
+        .await?;
+    assert_eq!(read(&client, "dead").await?, ["bad"]);
+    seen
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn transaction_over_a_buffered_stream_commits_only_what_it_covers() -> Result<()> {
     let (_cluster, client) = start(1, &["orders", "invoices"]).await?;
     send(&client, "orders", ":0 :1 :2 :3").await?;

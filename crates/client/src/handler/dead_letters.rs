@@ -16,19 +16,20 @@ const MAX_REASON_BYTES: usize = 1024;
 /// Maximum size of a copy. The default of a topic would refuse that of the largest original.
 pub(super) const MAX_BYTES: usize = 16 * 1024 * 1024;
 
-/// Creates the topic if it is missing. It has the last copy of its records, so they never expire.
-pub(super) async fn prepare(client: &Client, topic: &str) -> Result<()> {
+/// Creates the topic if it is missing, and returns true then. It has the last copy of its records,
+/// so they never expire.
+pub(super) async fn prepare(client: &Client, topic: &str) -> Result<bool> {
     let admin = client.admin();
     let found = match admin.describe_topic(topic).await {
         Err(error) if error.is_unknown_topic() => {
             let new = NewTopic::new(topic).partitions(1).config("retention.ms", "-1");
             let new = new.config("max.message.bytes", MAX_BYTES.to_string());
-            admin.create_topic(new).await.map(drop)
+            admin.create_topic(new).await.map(|_| true)
         }
-        found => found.map(drop),
+        found => found.map(|_| false),
     };
     match found {
-        Err(error) if error.code() == Some(ErrorCode::TopicAlreadyExists) => Ok(()),
+        Err(error) if error.code() == Some(ErrorCode::TopicAlreadyExists) => Ok(true),
         found => found.map_err(|error| error.context("cannot use the dead-letter topic")),
     }
 }

@@ -74,6 +74,15 @@ pub(super) async fn commit_results(
         if let Some((_, failure)) = &mut pool.state.lock().committing {
             *failure = Some(error.clone());
         }
+        let is_letter =
+            |(entry, _): &Input| entry.history.as_ref().is_some_and(|own| own.dead_after.is_some());
+        let lacks_topic = error.is_unknown_topic() && inputs.iter().any(is_letter);
+        let has_created = match &pool.policy.dead_letters {
+            Some(topic) if lacks_topic => dead_letters::prepare(&worker.client, topic)
+                .await
+                .unwrap_or(false),
+            _ => false,
+        };
         let passing = match inputs.as_mut_slice() {
             [(entry, _)] if is_about_output(&error) => {
                 pool.state.lock().committing = None;
@@ -95,7 +104,7 @@ pub(super) async fn commit_results(
             _ if is_last => Err(error),
             // The cluster forgets an id that has been unused for a week.
             _ if error.code() == Some(ErrorCode::InvalidProducerIdMapping) => producer.reopen().await,
-            _ if is_passing(&error) => {
+            _ if has_created || is_passing(&error) => {
                 tracing::warn!(%error, "a transaction has failed, so its handlers will run again");
                 inputs.clear();
                 crate::runtime::sleep(pauses.next().unwrap_or(backoff::LONGEST)).await;
