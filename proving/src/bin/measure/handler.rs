@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 use clap::Args;
 use parking_lot::Mutex;
 use rustix::time::{ClockId, clock_gettime};
-use tidelog_client::{Client, Delivery, NewTopic, Record};
+use tidelog_client::{Client, Delivery, NewQueue, NewTopic, Record};
 use tidelog_tests::cluster::Cluster;
 use tidelog_tests::kafka::java::ClassPath;
 use tidelog_tests::python::scratch;
@@ -22,15 +22,22 @@ use crate::table::Table;
 const TOPIC: &str = "orders";
 const PARTITIONS: u32 = 6;
 const KEYS: u64 = 10_000;
-const VALUE_BYTES: usize = 100;
+const OUTPUT: &str = "invoices";
+const BATCH_RECORDS: usize = 500;
 const CONTENDERS: [&str; 3] = ["handler", "parallel consumer", "recv_many"];
+const RUNNERS: [(&str, Runner); 4] = [
+    ("run", Runner::Records),
+    ("run_batches", Runner::Batches),
+    ("run_transactional", Runner::Transactions),
+    ("queue", Runner::Queue),
+];
 /// Each load's wait in milliseconds, its concurrency, and the backlog's share that it measures.
 const LOADS: [(u64, usize, u64); 3] = [(10, 256, 10), (0, 256, 2), (0, 1, 2)];
 
 #[derive(Args)]
 pub(crate) struct Options {
     /// Number of records in the backlog
-    #[arg(long, default_value_t = 2_000_000, value_parser = clap::value_parser!(u64).range(10_000..))]
+    #[arg(long, default_value_t = 2_000_000, value_parser = clap::value_parser!(u64).range(1_000..))]
     records: u64,
     /// How many times each contender is measured
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
@@ -38,6 +45,21 @@ pub(crate) struct Options {
     /// Leave out the parallel consumer
     #[arg(long)]
     alone: bool,
+    /// Size of each record's value
+    #[arg(long, default_value_t = 100)]
+    value_bytes: usize,
+    /// Compare the kinds of runner with each other instead
+    #[arg(long)]
+    runners: bool,
+}
+
+#[derive(Clone, Copy)]
+enum Runner {
+    Records,
+    Batches,
+    /// Copies each record to another topic.
+    Transactions,
+    Queue,
 }
 
 /// Notes the time and this process's CPU time after `records`, and after twice as many.
@@ -87,9 +109,15 @@ pub(crate) async fn measure(options: &Options) -> Result<()> {
     (1..=3).try_for_each(|id| cluster.broker(id).serve_kafka())?;
     let cluster = cluster.started().await?;
     let client = Client::builder(cluster.bootstrap()).connect().await?;
-    fill(&client, options.records).await?;
-    let java = (!options.alone).then(parallel_consumer).transpose()?;
-    let mut table = Table::new(CONTENDERS);
+    fill(&client, options).await?;
+    let java = (!options.alone && !options.runners)
+        .then(parallel_consumer)
+        .transpose()?;
+    let mut table = if options.runners {
+        Table::new(RUNNERS.map(|(name, _)| name))
+    } else {
+        Table::new(CONTENDERS)
+    };
     for round in 1..=options.rounds {
         for (wait_ms, concurrency, share) in LOADS {
             let (records, line) = (
@@ -105,7 +133,19 @@ pub(crate) async fn measure(options: &Options) -> Result<()> {
                     cpu * 1e6 / records as f64,
                 );
             };
-            let handled = handle(&client, group("handler"), (wait_ms, concurrency), records);
+            let load = (wait_ms, concurrency);
+            if options.runners {
+                let records = options.records / LOADS[0].2;
+                for (name, runner) in RUNNERS {
+                    note(
+                        name,
+                        records,
+                        handle(&client, (runner, group(name)), load, records).await?,
+                    );
+                }
+                continue;
+            }
+            let handled = handle(&client, (Runner::Records, group("handler")), load, records);
             note(CONTENDERS[0], records, handled.await?);
             if let Some(java) = java.as_ref().filter(|_| concurrency > 1) {
                 let records = options.records / LOADS[0].2;
@@ -123,17 +163,20 @@ pub(crate) async fn measure(options: &Options) -> Result<()> {
             }
         }
     }
-    println!("records of {VALUE_BYTES} bytes with {KEYS} keys in {PARTITIONS} partitions; {table}");
+    let bytes = options.value_bytes;
+    println!("records of {bytes} bytes with {KEYS} keys in {PARTITIONS} partitions; {table}");
     Ok(())
 }
 
-async fn fill(client: &Client, records: u64) -> Result<()> {
-    client
-        .admin()
-        .create_topic(NewTopic::new(TOPIC).partitions(PARTITIONS))
-        .await?;
-    let (producer, value) = (client.producer().build().await?, payload(VALUE_BYTES));
-    for number in 0..records {
+async fn fill(client: &Client, options: &Options) -> Result<()> {
+    for topic in [TOPIC, OUTPUT] {
+        client
+            .admin()
+            .create_topic(NewTopic::new(topic).partitions(PARTITIONS))
+            .await?;
+    }
+    let (producer, value) = (client.producer().build().await?, payload(options.value_bytes));
+    for number in 0..options.records {
         let record = Record::to(TOPIC).key(format!("customer-{}", number % KEYS));
         drop(producer.enqueue(record.value(value.clone())).await?);
     }
@@ -142,22 +185,59 @@ async fn fill(client: &Client, records: u64) -> Result<()> {
 
 async fn handle(
     client: &Client,
-    group: String,
+    (runner, name): (Runner, String),
     (wait_ms, concurrency): (u64, usize),
     records: u64,
 ) -> Result<[f64; 2]> {
     let meter = Meter::new(records);
     let counter = Arc::clone(&meter);
-    let handler = async move |order: Delivery| {
+    let work = async move |orders: &[Delivery]| {
         if wait_ms > 0 {
             tokio::time::sleep(Duration::from_millis(wait_ms)).await;
         }
-        std::hint::black_box(&order);
-        counter.count();
-        Ok(())
+        for _ in std::hint::black_box(orders) {
+            counter.count();
+        }
     };
-    let runner = client.group(group).topics([TOPIC]).concurrency(concurrency);
-    runner.run(meter.done.cancelled(), handler).await?;
+    let (group, stop) = (
+        client.group(&name).topics([TOPIC]).concurrency(concurrency),
+        meter.done.cancelled(),
+    );
+    let one = {
+        let work = work.clone();
+        async move |order: Delivery| {
+            work(&[order]).await;
+            Ok(())
+        }
+    };
+    match runner {
+        Runner::Records => group.run(stop, one).await?,
+        Runner::Batches => {
+            let batch = async move |orders: Vec<Delivery>| {
+                work(&orders).await;
+                Ok(())
+            };
+            group.run_batches(BATCH_RECORDS, stop, batch).await?;
+        }
+        Runner::Transactions => {
+            let copy = async move |order: Delivery| {
+                let output = order.to_record(OUTPUT);
+                one(order).await.map(|()| [output])
+            };
+            group.run_transactional(&name, stop, copy).await?;
+        }
+        Runner::Queue => {
+            client
+                .admin()
+                .create_queue(NewQueue::new(&name, [TOPIC]).config("share.auto.offset.reset", "earliest"))
+                .await?;
+            client
+                .queue(&name)
+                .concurrency(concurrency)
+                .run(stop, one)
+                .await?;
+        }
+    }
     Ok(meter.seconds())
 }
 
