@@ -76,6 +76,8 @@ pub(crate) struct Index {
     /// Visible, and without a delivery left. They are about to be marked dead.
     pub(crate) spent: BTreeSet<Offset>,
     pub(crate) dead: BTreeSet<Offset>,
+    /// Dead, and not merely kept.
+    pub(crate) unsent: BTreeSet<Offset>,
     /// Those of them that are about to be dropped.
     pub(crate) to_drop: BTreeSet<Offset>,
     /// Those of them that are about to be delivered again (W25).
@@ -208,6 +210,9 @@ impl Index {
         let count = |count: &mut u64| *count = if adds { *count + records } else { *count - records };
         if state.dead.is_some() {
             put(&mut self.dead, last, adds);
+            if state.duty != Duty::Keep {
+                put(&mut self.unsent, last, adds);
+            }
             let is_spent = state.dead == Some(DeadCause::DeliveryLimit);
             if state.duty != Duty::None {
                 count(&mut self.owed);

@@ -19,6 +19,9 @@ use crate::report::{Density, Hindrance};
 use crate::retries::Retries;
 use crate::weight::Scale;
 
+const KEPT: &str =
+    "no queue took them, or one was full; bind a queue with room, and run `tidelog queue redrive`";
+
 #[derive(Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub(crate) struct Partition {
@@ -291,7 +294,11 @@ impl Partition {
             Source::Present { .. } if !settings.forwards_dead() && self.list.index().owed > 0 => {
                 Some(Hindrance::DeadLettersStuck("the queue no longer has one".into()))
             }
-            Source::Present { .. } => self.copy.error.clone().map(Hindrance::DeadLettersStuck),
+            Source::Present { .. } => {
+                let index = self.list.index();
+                let kept = (index.dead.len() > index.unsent.len()).then(|| KEPT.into());
+                self.copy.error.clone().or(kept).map(Hindrance::DeadLettersStuck)
+            }
         }
     }
 }

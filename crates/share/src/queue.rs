@@ -190,6 +190,17 @@ impl Queue {
         self.image.as_ref().is_some_and(|image| image.is_ending())
     }
 
+    /// True if the queue's end may be its expiry, which must not take the letters that it keeps.
+    pub(crate) fn may_have_expired(&self) -> bool {
+        self.image.as_ref().is_some_and(|image| {
+            let is_deleted = image
+                .extras
+                .ending
+                .is_some_and(|end| end.topic_deleted_ms.is_some());
+            image.expires().is_some() && !is_deleted
+        })
+    }
+
     pub(crate) fn available(&self) -> u64 {
         self.partitions
             .values()

@@ -177,6 +177,8 @@ pub enum Duty {
     Send,
     /// It also stays while no queue of that exchange takes it.
     Deliver,
+    /// No queue of that exchange took it. It stays until a redrive, and is not sent again.
+    Keep,
 }
 
 impl Duty {

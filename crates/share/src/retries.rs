@@ -29,7 +29,7 @@ struct Rounds {
 }
 
 fn dead_within(list: &List, span: Span) -> impl Iterator<Item = (Span, &State)> {
-    list.index().dead.range(span.first..).map_while(move |last| {
+    list.index().unsent.range(span.first..).map_while(move |last| {
         let (whole, state) = list.get(*last);
         Some((whole.overlap(span)?, state))
     })
@@ -91,7 +91,7 @@ impl Retries {
 
     /// Begins the next round if it is time.
     pub(crate) fn advance(&mut self, list: &List, now: Duration) {
-        self.0.take_if(|_| list.index().dead.is_empty());
+        self.0.take_if(|_| list.index().unsent.is_empty());
         let Some(rounds) = &mut self.0 else {
             return;
         };

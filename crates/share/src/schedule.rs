@@ -81,7 +81,8 @@ impl Queue {
         }
         let settings = self.image.as_ref().map(|image| &image.settings);
         let mut partitions = self.partitions.iter();
-        if let Some(task) = partitions.find_map(|(id, partition)| partition.upkeep(*id, settings, at)) {
+        if let Some(task) = partitions.find_map(|(id, partition)| partition.upkeep((self, *id), settings, at))
+        {
             return Some(task);
         }
         if let Some(id) = settings.and_then(|_| self.with_orphaned_lock(at, security)) {
@@ -131,7 +132,7 @@ impl Queue {
 
     fn task_of(&self, id: TopicIdPartition, partition: &Partition, at: Circumstances) -> Option<Task> {
         let settings = self.image.as_ref().map(|image| &image.settings);
-        let upkeep = partition.upkeep(id, settings, at);
+        let upkeep = partition.upkeep((self, id), settings, at);
         upkeep.or_else(|| self.job(id, partition, settings?, at))
     }
 
@@ -231,7 +232,7 @@ impl Partition {
 
     fn upkeep(
         &self,
-        id: TopicIdPartition,
+        (queue, id): (&Queue, TopicIdPartition),
         settings: Option<&QueueSettings>,
         at: Circumstances,
     ) -> Option<Task> {
@@ -246,7 +247,14 @@ impl Partition {
             return Some(Task::Clean(id));
         }
         let (settings, index) = (settings?, self.list.index());
-        if self.is_closed && self.list.entries().len() > index.dead.len() {
+        let staying = || {
+            if queue.may_have_expired() {
+                &index.dead
+            } else {
+                &index.unsent
+            }
+        };
+        if self.is_closed && self.list.entries().len() > staying().len() {
             return Some(Task::Clear(id));
         }
         let is_outdated = |own: TimeRule| own.is_outdated(settings, at.metadata_index);

@@ -242,6 +242,7 @@ fn open_to(last: Offset, Entry { first, state }: &Entry) -> Value {
             Duty::None => stored::ShareDuty::Unspecified,
             Duty::Send => stored::ShareDuty::Send,
             Duty::Deliver => stored::ShareDuty::Deliver,
+            Duty::Keep => stored::ShareDuty::Keep,
         }
         .into(),
         reason: state.reason.as_deref().map(Into::into),
@@ -270,6 +271,7 @@ fn open_from(last: u64, open: stored::ShareOpen) -> Result<Entry, CodecError> {
             stored::ShareDuty::Unspecified => Duty::None,
             stored::ShareDuty::Send => Duty::Send,
             stored::ShareDuty::Deliver => Duty::Deliver,
+            stored::ShareDuty::Keep => Duty::Keep,
         },
         reason: open.reason.map(Into::into),
     };

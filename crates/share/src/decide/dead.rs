@@ -320,6 +320,12 @@ impl<'a> Builder<'a> {
             match result {
                 CopyResult::Written(index, at) => self.finish(id, span, &state, Exit::Topic(index, at)),
                 CopyResult::Forwarded => self.finish(id, span, &state, Exit::Exchange),
+                CopyResult::Dropped(DropReason::NoRoute | DropReason::TargetFull)
+                    if self.context.at.is_level_seven =>
+                {
+                    let duty = Duty::Keep;
+                    self.set_dead(id, span, State { duty, ..state });
+                }
                 CopyResult::Dropped(reason) => self.finish(id, span, &state, Exit::Drop(reason)),
                 CopyResult::Missing => self.finish(id, span, &state, self.missing(id)),
                 CopyResult::Refused | CopyResult::Deferred => refused.push(offset),

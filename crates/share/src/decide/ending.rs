@@ -8,6 +8,7 @@ use crate::drops::DropReason;
 use crate::ids::Span;
 use crate::limits::STEP_ENTRIES;
 use crate::partition::{Partition, Source, scans_all};
+use crate::record::{Duty, State};
 use crate::refusals;
 
 impl Builder<'_> {
@@ -54,10 +55,12 @@ impl Builder<'_> {
             && !partition.has_void_entries()
     }
 
-    /// Drops some of the records that are not dead.
+    /// Drops some of the records that are neither to be sent nor to be kept.
     pub(super) fn clear(&mut self, id: TopicIdPartition) {
         let all = self.context.queue.partitions[&id].list.within(Span::ALL);
-        for (span, state) in all.filter(|(_, state)| state.dead.is_none()).take(STEP_ENTRIES) {
+        let drops_kept = !self.context.queue.may_have_expired();
+        let goes = |state: &State| state.dead.is_none() || (drops_kept && state.duty == Duty::Keep);
+        for (span, state) in all.filter(|(_, state)| goes(state)).take(STEP_ENTRIES) {
             self.finish(id, span, state, Exit::Drop(DropReason::QueueDeleted));
         }
     }

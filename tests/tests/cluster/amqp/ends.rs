@@ -276,22 +276,25 @@ async fn missing_target(cluster: &Cluster) -> Result<()> {
             .await?;
         reject_one(&mut worker, queue).await?;
     }
-    wait::until("the loss", TIMEOUT, async || {
+    wait::until("the warnings", TIMEOUT, async || {
+        let output = Program::of(cluster).run(&["cluster", "health"])?;
+        let shown = stderr(&output) + &String::from_utf8(output.stdout)?;
         ensure!(
-            admin.tools().describe_queue("careless").await?.dropped == [("no_route".to_owned(), 1)].into()
+            output.status.success()
+                && shown.contains("queue \"fleeting\" has lost 1 record")
+                && shown.contains("no queue took them"),
+            "{shown}"
         );
         Ok(())
     })
     .await?;
+    assert!(admin.tools().describe_queue("careless").await?.dropped.is_empty());
+    run(cluster, "queue redrive careless --yes")?;
+    let tag = worker.take("careless").await?.tag;
+    worker.send(reject(tag)).await?;
     worker.call(delete("careless")).await?;
-    wait::until("the warnings", TIMEOUT, async || {
-        let output = Program::of(cluster).run(&["cluster", "health"])?;
-        let shown = stderr(&output) + &String::from_utf8(output.stdout)?;
-        let names = |queue| shown.contains(&format!("queue \"{queue}\" has lost 1 record"));
-        ensure!(
-            output.status.success() && names("careless") && names("fleeting"),
-            "{shown}"
-        );
+    wait::until("the queue's end", TIMEOUT, async || {
+        ensure!(admin.tools().describe_queue("careless").await.is_err());
         Ok(())
     })
     .await
