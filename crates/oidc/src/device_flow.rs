@@ -196,6 +196,12 @@ impl From<Failure> for DeviceError {
     }
 }
 
+/// Returns the issuer and the subject of a token, without checking its signature.
+pub fn holder_of(token: &str) -> [String; 2] {
+    let claims: Value = dangerous::insecure_decode_claims(token).unwrap_or_default();
+    ["iss", "sub"].map(|claim| claims[claim].to_string())
+}
+
 /// Returns the seconds for which a token that has just arrived lasts, without checking its
 /// signature. A clock that is behind does not prolong it. `now_s` counts from 1970.
 pub fn lifetime_s(token: &str, now_s: u64) -> u64 {

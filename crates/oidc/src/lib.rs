@@ -8,7 +8,7 @@
 //!   ring
 //! - `provider`: the fetching of one provider's keys; `providers`: all of a broker's providers
 //! - `documents`: a provider's two documents, and their copy on disk; `http`: the requests
-//! - `risks`: settings that let in too much; `texts`: a setting with several values
+//! - `risks`: settings that would let in too much; `texts`: a setting with several values
 //! - `code_flow`: the console's login; `device_flow`: the command line's; `application`: their
 //!   requests
 
@@ -32,7 +32,9 @@ mod texts;
 mod token;
 
 pub use code_flow::{CodeFlow, FlowError, Grant, Tokens};
-pub use device_flow::{DeviceCode, DeviceError, DeviceFlow, DeviceSettings, DeviceTokens, lifetime_s};
+pub use device_flow::{
+    DeviceCode, DeviceError, DeviceFlow, DeviceSettings, DeviceTokens, holder_of, lifetime_s,
+};
 pub use error::TokenError;
 pub use keys::Key;
 pub use provider::Status;

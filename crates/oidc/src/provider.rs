@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use crate::documents::{Discovery, Documents};
 use crate::error::{TokenError, short};
 use crate::keys::{self, Key};
-use crate::risks::{risks, unseen_groups};
+use crate::risks::{names_by_application, several_names, unseen_groups};
 use crate::settings::Settings;
 use crate::token::{Claims, Token};
 
@@ -183,6 +183,12 @@ impl Provider {
         let id = &token.key_id;
         let (keys, is_missing) = {
             let state = self.state.lock();
+            if state.is_pairwise(&self.settings) {
+                return Err(TokenError::Claim {
+                    claim: "sub".to_owned(),
+                    problem: format!("is refused, because {}", several_names(&self.settings)),
+                });
+            }
             (Arc::clone(&state.keys), state.missing.contains_key(id))
         };
         let named = keys.iter().filter(|key| id.is_empty() || key.id() == id);
@@ -303,9 +309,16 @@ impl Provider {
 }
 
 impl State {
+    fn is_pairwise(&self, settings: &Settings) -> bool {
+        self.discovery
+            .as_ref()
+            .is_some_and(|own| names_by_application(settings, own))
+    }
+
     /// Finds the current risks, and logs the new ones.
     fn review(&mut self, settings: &Settings) {
-        let mut found = risks(settings, self.discovery.as_ref(), self.has_two_names);
+        let has_names = self.has_two_names || self.is_pairwise(settings);
+        let mut found = Vec::from_iter(has_names.then(|| several_names(settings)));
         found.extend(
             self.other_groups_claim
                 .map(|other| unseen_groups(settings, other)),

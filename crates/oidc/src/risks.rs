@@ -1,4 +1,4 @@
-//! Settings that work, but let in more than their operator is likely to expect.
+//! Settings that would let in more than their operator is likely to expect.
 
 use tidelog_types::advice::Explanation;
 
@@ -31,13 +31,8 @@ const OPTIONAL_CLAIMS: [&str; 6] = [
     "unique_name",
 ];
 
-/// Returns the risks of a provider. With `has_two_names`, a login has shown two names of one
-/// person.
-pub(crate) fn risks(
-    settings: &Settings,
-    discovery: Option<&Discovery>,
-    has_two_names: bool,
-) -> Vec<Explanation> {
+/// Returns the reasons for which a provider's settings are refused.
+pub(crate) fn faults(settings: &Settings) -> Vec<Explanation> {
     let (issuer, mut found) = (&settings.issuer, Vec::new());
     if let Some((_, claim)) = PUBLIC_ISSUERS.iter().find(|(public, _)| public == issuer)
         && settings
@@ -46,15 +41,8 @@ pub(crate) fn risks(
             .all(|(name, values)| values.contains("*") || !names_an_account(name))
     {
         found.push(Explanation::new(
-            format!("any account of {issuer} can log in, and gets the rules for '*'"),
+            format!("any account of {issuer} could log in, and get the rules for '*'"),
             format!("set required_claims in [[security.oidc]], such as {{ {claim} = \"YOURS\" }}"),
-        ));
-    }
-    if has_two_names || discovery.is_some_and(|discovery| names_by_application(settings, discovery)) {
-        found.push(Explanation::new(
-            format!("{issuer} gives one person several user names, so a deny for one name leaves the others open"),
-            "set user_claim in [[security.oidc]] to a claim that is equal in all tokens: \"oid\" at Entra ID, \
-             [\"uid\", \"sub\"] at Okta",
         ));
     }
     let claims: Vec<_> = settings.user_claim.iter().collect();
@@ -62,10 +50,22 @@ pub(crate) fn risks(
     if let Some(claim) = earlier.iter().find(|claim| OPTIONAL_CLAIMS.contains(claim)) {
         found.push(Explanation::new(
             format!("a person at {issuer} can leave {claim} out of a token, and so get a second user name that a deny for the first leaves open"),
-            "set user_claim in [[security.oidc]] to a single claim, or deny each of a person's names",
+            "set user_claim in [[security.oidc]] to a single claim",
         ));
     }
     found
+}
+
+/// Returns the risk that a provider gives one person a name for each application.
+pub(crate) fn several_names(settings: &Settings) -> Explanation {
+    Explanation::new(
+        format!(
+            "{} gives one person several user names, so a deny for one name leaves the others open",
+            settings.issuer
+        ),
+        "set user_claim in [[security.oidc]] to a claim that is equal in all tokens: \"oid\" at Entra ID, \
+         [\"uid\", \"sub\"] at Okta",
+    )
 }
 
 /// Returns the risk that tokens have had the claim `other`, but never the one of `groups_claim`.
@@ -104,7 +104,7 @@ fn names_an_account(claim: &str) -> bool {
 }
 
 /// True if users are named by a `sub` that differs between the accepted applications.
-fn names_by_application(settings: &Settings, discovery: &Discovery) -> bool {
+pub(crate) fn names_by_application(settings: &Settings, discovery: &Discovery) -> bool {
     let types = &discovery.subject_types_supported;
     let mut applications = settings.audience.iter().chain([settings.console_client.as_str()]);
     let first = applications.next();

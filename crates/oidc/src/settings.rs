@@ -170,6 +170,9 @@ impl Settings {
                 "console_parameters must not have {name}, which the console sets"
             ));
         }
+        if let Some(fault) = crate::risks::faults(self).first() {
+            return Err(fault.to_string());
+        }
         self.url(&self.discovery())?;
         if !self.keys_url.is_empty() {
             self.url(&self.keys_url)?;

@@ -279,32 +279,3 @@ async fn saved_login_renews_once_for_all_commands_until_logout() -> Result<()> {
     refused(&output, NOT_ALLOWED, &[])?;
     Ok(())
 }
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn health_warns_of_a_public_issuer_without_a_required_claim() -> Result<()> {
-    // The brokers ask only this address, and never the public issuers.
-    let issuer = Issuer::start().await?;
-    let entry = |name: &str, more: &str| {
-        format!(
-            r#"{{issuer="https://{name}",audience=["a","b"],discovery_url="{}",{more}}}"#,
-            issuer.url()
-        )
-    };
-    let open = entry("accounts.google.com", r#"prefix="google""#);
-    let closed = entry("gitlab.com", r#"required_claims={"namespace_id"=["1","2"]}"#);
-    let mut cluster = Cluster::prepare(1, false, &[])?;
-    secure::configure(&mut cluster)?;
-    cluster
-        .broker(1)
-        .set_env(tidelog_tests::issuer::VARIABLE, format!("[{open},{closed}]"));
-    cluster.start_all()?;
-    cluster.wait_ready(READY).await?;
-    let health = secure::admin(&cluster).run(&["cluster", "health"])?;
-    let text = format!("{}{}", String::from_utf8_lossy(&health.stdout), stderr(&health)).to_lowercase();
-    ensure!(
-        text.contains("any account of https://accounts.google.com"),
-        "{text}"
-    );
-    ensure!(!text.contains("any account of https://gitlab.com"), "{text}");
-    Ok(())
-}

@@ -69,7 +69,7 @@ pub(super) fn with_login(
             return Ok(builder);
         }
         return Ok(if may_renew {
-            builder.token_with(move || saved.clone().token())
+            builder.token_with(move || saved.clone().token_like(session.token.clone()))
         } else {
             builder.token(session.token)
         });

@@ -11,10 +11,10 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result, anyhow, ensure};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
-use tidelog_oidc::{DeviceError, DeviceFlow, DeviceSettings, DeviceTokens, lifetime_s};
+use tidelog_oidc::{DeviceError, DeviceFlow, DeviceSettings, DeviceTokens, holder_of, lifetime_s};
 
 const AGAIN: &str = "run `tidelog login`";
 /// Time that a provider gets to show that it is up, while the old token still serves.
@@ -160,9 +160,19 @@ impl LoginFile {
         writing().with_context(|| format!("cannot write {}", self.path.display()))
     }
 
+    /// Returns the saved token, unless it belongs to another person than `first`.
+    pub(super) async fn token_like(self, first: String) -> Result<String> {
+        let token = self.token().await?;
+        ensure!(
+            holder_of(&token) == holder_of(&first),
+            "another person has logged in since this command began; start it again"
+        );
+        Ok(token)
+    }
+
     /// Returns the saved token, which is renewed once it is half used. If that fails, the old one
     /// serves until its end.
-    pub(super) async fn token(self) -> Result<String> {
+    async fn token(self) -> Result<String> {
         if let Some(fresh) = self.read()?.session.filter(|session| now_s() < session.renew_s) {
             return Ok(fresh.token);
         }
@@ -190,4 +200,41 @@ impl LoginFile {
 
 fn now_s() -> u64 {
     UNIX_EPOCH.elapsed().unwrap_or_default().as_secs()
+}
+
+#[cfg(test)]
+mod tests {
+    use base64::prelude::*;
+
+    use super::*;
+
+    fn token(subject: &str, serial: u32) -> String {
+        let claims = format!(r#"{{"iss":"a","sub":"{subject}","jti":{serial}}}"#);
+        let parts = [r#"{"alg":"RS256"}"#, &claims, "signature"];
+        parts.map(|part| BASE64_URL_SAFE_NO_PAD.encode(part)).join(".")
+    }
+
+    #[tokio::test]
+    async fn running_command_takes_only_its_own_persons_next_login() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = LoginFile {
+            path: folder.path().join("login.json"),
+        };
+        for (subject, is_taken) in [("ada", true), ("eve", false)] {
+            let session = Session {
+                kind: TokenKind::Id,
+                token: token(subject, 2),
+                refresh_token: None,
+                renew_s: u64::MAX,
+                end_s: u64::MAX,
+            };
+            let login = SavedLogin {
+                session: Some(session),
+                ..SavedLogin::default()
+            };
+            file.write(&login, &file.lock().await.unwrap()).unwrap();
+            let next = file.clone().token_like(token("ada", 1)).await;
+            assert_eq!(next.is_ok(), is_taken, "{next:?}");
+        }
+    }
 }

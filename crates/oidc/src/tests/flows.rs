@@ -82,7 +82,8 @@ impl Remote {
         let followed = Arc::clone(&providers);
         tokio::spawn(async move { followed.follow().await });
         for _ in 0..60 {
-            if providers.verify(&token(1, json!({})), NOW_MS).await.is_ok() {
+            let verdict = providers.verify(&token(1, json!({})), NOW_MS).await;
+            if !verdict.is_err_and(|error| error.is_temporary()) {
                 return providers;
             }
         }
@@ -169,6 +170,15 @@ async fn login_with_tokens_of_two_users_becomes_a_risk() {
         redeem(&broker).await.unwrap();
         assert_eq!(broker.statuses().next().unwrap().risks.len(), count);
     }
+}
+
+#[tokio::test]
+async fn token_with_a_pairwise_subject_is_refused() {
+    let discovery = json!({"issuer": ISSUER, "subject_types_supported": ["pairwise"]});
+    let remote = Remote::start(discovery, Vec::new()).await;
+    let broker = remote.broker(settings()).await;
+    let refusal = broker.verify(&token(1, json!({})), NOW_MS).await.unwrap_err();
+    assert!(refusal.to_string().contains("set user_claim"), "{refusal}");
 }
 
 #[tokio::test]

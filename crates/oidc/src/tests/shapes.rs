@@ -3,7 +3,7 @@
 use futures::FutureExt as _;
 
 use super::*;
-use crate::risks::risks;
+use crate::risks::{faults, names_by_application};
 use crate::token::Claims;
 
 fn with(keys: Value) -> Settings {
@@ -138,10 +138,10 @@ async fn access_tokens_may_have_the_second_issuer_that_the_provider_names() {
 }
 
 #[test]
-fn public_issuer_is_a_risk_until_a_claim_is_required() {
+fn public_issuer_is_refused_until_a_claim_is_required() {
     let count = |required: Value| {
         let google = with(json!({"issuer": "https://accounts.google.com", "required_claims": required}));
-        risks(&google, None, false).len()
+        usize::from(Settings::validate(&[google]).is_err())
     };
     assert_eq!(
         [
@@ -153,7 +153,7 @@ fn public_issuer_is_a_risk_until_a_claim_is_required() {
         .map(count),
         [1, 1, 1, 0]
     );
-    assert_eq!(risks(&settings(), None, false), []);
+    assert_eq!(faults(&settings()), []);
 }
 
 #[test]
@@ -175,7 +175,7 @@ fn pairwise_subjects_are_a_risk_with_several_applications() {
             ..Discovery::default()
         };
         assert_eq!(
-            risks(&with(keys.clone()), Some(&discovery), false).len(),
+            usize::from(names_by_application(&with(keys.clone()), &discovery)),
             count,
             "{keys}"
         );
@@ -183,8 +183,8 @@ fn pairwise_subjects_are_a_risk_with_several_applications() {
 }
 
 #[test]
-fn fallback_behind_a_claim_of_a_scope_is_a_risk() {
-    let count = |claims: Value| risks(&with(json!({ "user_claim": claims })), None, false).len();
+fn fallback_behind_a_claim_of_a_scope_is_refused() {
+    let count = |claims: Value| faults(&with(json!({ "user_claim": claims }))).len();
     let all = [json!(["email", "sub"]), json!(["uid", "sub"]), json!("email")];
     assert_eq!(all.map(count), [1, 0, 0]);
 }
