@@ -25,6 +25,9 @@ resources:
   requests: {cpu: 250m, memory: 1Gi}
   limits: {memory: 1Gi}
 
+# A new installation needs this or TLS. It lets every pod that reaches the cluster do everything.
+open: false
+
 tls:
   # Without TLS there are no logins, and only the network policy protects the cluster.
   enabled: false

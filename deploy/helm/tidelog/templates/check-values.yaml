@@ -1,4 +1,7 @@
 {{- $name := include "tidelog.name" . }}
+{{- if and .Release.IsInstall (not .Values.tls.enabled) (not .Values.open) }}
+{{- fail "without TLS, every pod that reaches the cluster can read and delete everything; set tls.enabled=true, or open=true to accept that" }}
+{{- end }}
 {{- if gt (int .Values.voters) (int .Values.replicas) }}
 {{- fail (printf "replicas is %v, but voters is %v, and each voter needs a pod; lower voters too" .Values.replicas .Values.voters) }}
 {{- end }}
