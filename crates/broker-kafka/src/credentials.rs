@@ -180,5 +180,17 @@ fn edits(security: &SecurityImage, name: &str, changes: &UserChanges) -> Result<
         let verifier = verifier_of_salted(mechanism, salted, &upsertion.salt, iterations);
         edits.push(Edit::SetVerifier(name.clone(), mechanism, verifier));
     }
+    // The other mechanism would still accept the replaced password.
+    let known = |mechanism| {
+        security
+            .user(&name)
+            .is_some_and(|user| user.verifier(mechanism).is_some())
+    };
+    if !changes.upsertions.is_empty() && seen.iter().copied().any(known) {
+        let others = Mechanism::ALL
+            .into_iter()
+            .filter(|one| !seen.contains(one) && known(*one));
+        edits.extend(others.map(|one| Edit::RemoveVerifier(name.clone(), one)));
+    }
     Ok(edits)
 }

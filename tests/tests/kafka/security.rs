@@ -111,6 +111,16 @@ async fn credentials_of_each_user_succeed_or_fail_together() -> Result<()> {
     let mixed = alter_users(client, vec![deletion("ada", 1)], vec![upsertion("ada", 2, 4096)]).await?;
     assert_eq!(mixed, [92]);
 
+    assert_eq!(
+        alter_users(client, vec![], vec![upsertion("ada", 1, 8192)]).await?,
+        [0]
+    );
+    let replaced = describe_users(client, &["ada"]).await?;
+    assert_eq!(replaced, [ada(0, &[(1, 8192)])], "the old password has ended");
+    assert_eq!(
+        alter_users(client, vec![], vec![upsertion("ada", 2, 16_384)]).await?,
+        [0]
+    );
     assert_eq!(alter_users(client, vec![deletion("ada", 1)], vec![]).await?, [0]);
     assert_eq!(describe_users(client, &["ada"]).await?, [ada(0, &[(2, 16_384)])]);
     assert_eq!(alter_users(client, vec![deletion("ada", 2)], vec![]).await?, [0]);
