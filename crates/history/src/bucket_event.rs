@@ -22,11 +22,9 @@ pub enum BucketEvent {
     StartRaised(TopicIdPartition, Offset),
     /// The store has a new object, with records of these topics.
     Stored(ObjectId, Vec<TopicId>),
-    /// The store has deleted objects. `makes_room` is true for segments and earlier points that a
-    /// broker deletes after it found the store full.
+    /// The store has deleted objects.
     Deleted {
         objects: Vec<ObjectId>,
-        makes_room: bool,
     },
     /// The store has lost a pack.
     Lost(ObjectId),

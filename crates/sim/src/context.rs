@@ -73,7 +73,6 @@ pub(crate) enum SimEvent {
     /// An edit reaches the store, even if its broker has died. See [`Observer::land`].
     Store {
         edit: Box<Edit>,
-        found_full: bool,
     },
     Fault,
     /// A fault is repaired, or takes its next step.

@@ -377,10 +377,9 @@ impl World {
             }
             SimEvent::Client(id) => self.clients.tick(id, &mut self.context),
             SimEvent::CatchUp(broker) => self.catch_up(Self::index_of(broker)),
-            SimEvent::Store { edit, found_full } => {
+            SimEvent::Store { edit } => {
                 let now_ms = self.context.wall_ms();
-                self.context
-                    .observe(|observer| observer.land(*edit, found_full, now_ms));
+                self.context.observe(|observer| observer.land(*edit, now_ms));
             }
             SimEvent::Fault => self.fault(),
             SimEvent::FaultStep(step) => self.run_fault_step(step),

@@ -80,7 +80,7 @@ pub enum ProblemKind {
     Loss,
     /// Nothing is uploaded until an operator acts.
     Stop,
-    /// The store is slow, down or full, or forbids requests.
+    /// The store is slow or down, or forbids requests.
     Failure,
     /// A restore would lose more than usual.
     Delay,

@@ -83,9 +83,7 @@ pub(super) async fn round(host: &impl Host) -> Result<(), RoundError> {
         && let Some(point) = &round.image.bucket.complete
         && is_older(host, point.cut_ms, host.settings().full_after)
     {
-        let age = Duration::from_millis(host.wall_ms().abs_diff(point.cut_ms));
-        let time = age.saturating_sub(host.settings().full_after);
-        sweep::make_room(host, point.name, round.number, time).await?;
+        sweep::make_room(host, point.name, round.number).await?;
     }
     result.map(drop)
 }

@@ -10,7 +10,7 @@ use futures::future::join_all;
 use tidelog_cluster::bucket::{PointName, RoundStep, SweepReport};
 use tidelog_types::archive::Archive;
 use tidelog_types::mutant::{self, Mutant};
-use tidelog_types::{ClusterId, Offset, TopicId, TopicIdPartition};
+use tidelog_types::{ClusterId, TopicId, TopicIdPartition};
 
 use super::claim::{check, list, names, own_folders};
 use super::host::{Host, RoundError, Store, take_step};
@@ -317,22 +317,12 @@ async fn clear(
     Ok(None)
 }
 
-/// Frees space in a store that has been too full for a point for some time. This is the one
-/// exception to R37. The history loses its older half in each interval. Then the newest point loses
-/// the records that were deleted since. `failed` is the round that just failed.
-pub(super) async fn make_room(
-    host: &impl Host,
-    name: PointName,
-    failed: u64,
-    time: Duration,
-) -> Result<(), RoundError> {
+/// Frees the space in a full store that no restore point needs. `failed` is the round that just
+/// failed.
+pub(super) async fn make_room(host: &impl Host, name: PointName, failed: u64) -> Result<(), RoundError> {
     let (store, image) = (host.store(), host.image());
-    let mut point = Point::clone(&*store.read_point(name).await?);
+    let point = store.read_point(name).await?;
     let clusters = own_folders(host).await?;
-    let halvings = u32::try_from(time.as_millis() / host.settings().interval.as_millis().max(1) + 1);
-    let kept = &mut point.history.points;
-    let left = kept.len().checked_shr(halvings.unwrap_or(u32::MAX)).unwrap_or(0);
-    kept.drain(..kept.len() - left);
     let mut sweeper = Sweeper::default();
     sweeper.delete_points(store, &clusters, (name, &point)).await?;
     // The packs of failed rounds go too, unless one of their points was written, or may still be.
@@ -343,16 +333,5 @@ pub(super) async fn make_room(
     sweeper.delete_packs(store, &clusters, &point, is_past).await?;
     sweeper.delete_topics(host, &clusters, &point).await?;
     sweeper.visit_all(host, &clusters, &point).await?;
-    for (&id, row) in point.rows.iter().filter(|_| left == 0) {
-        let start = match image.archive(id) {
-            _ if image.kept_partition(id).is_none() => Offset::MAX,
-            Some(archive) if archive.start > row.archive.start => archive.start,
-            _ => continue,
-        };
-        for &cluster in &clusters {
-            let is_dead = |name| matches!(name, ObjectName::Segment(_, name) if name.end <= start);
-            clear(store, Folder::Partition(cluster, id), is_dead).await?;
-        }
-    }
     Ok(())
 }

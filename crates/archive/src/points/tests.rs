@@ -356,7 +356,7 @@ fn b5_purge_empties_shared_packs_without_leaders_or_grace() {
 }
 
 #[test]
-fn full_store_loses_expired_segments_after_ten_minutes() {
+fn full_store_keeps_the_segments_of_its_newest_point() {
     let (world, id) = World::begun();
     let archive = world.upload(id, 2);
     world.commit(
@@ -367,10 +367,10 @@ fn full_store_loses_expired_segments_after_ten_minutes() {
         },
     );
     world.is_full.set(true);
-    for (minutes, left) in [(9, 1), (10, 0)] {
+    for minutes in [9, 10, 600] {
         world.now.set(Duration::from_mins(minutes));
         assert!(done(round(&world)).is_err());
-        assert_eq!(world.segment_ends().len(), left);
+        assert_eq!(world.segment_ends().len(), 1);
     }
 }
 

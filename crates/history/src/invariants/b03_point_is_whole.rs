@@ -1,8 +1,8 @@
 //! B3: the newest point's objects exist, and so do those of a cluster that took over the folder
-//! (R38). A full store may lose segments that no archive lists any more (R37). A lost pack is
-//! excused in the points whose rounds may have listed the packs before the loss.
+//! (R38). A lost pack is excused in the points whose rounds may have listed the packs before the
+//! loss.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use super::{Check, Moment, Verdict};
 use crate::bucket_event::{BucketEvent, ObjectId};
@@ -15,7 +15,6 @@ const POINTS_UNDER_WAY: u32 = 4;
 pub(super) struct PointIsWhole {
     own: Vec<ObjectId>,
     foreign: Vec<ObjectId>,
-    given_up: BTreeSet<ObjectId>,
     /// The lost packs, each with the number of points since.
     lost: BTreeMap<ObjectId, u32>,
 }
@@ -29,15 +28,10 @@ impl Check for PointIsWhole {
             }
             Some(BucketEvent::Lost(pack)) => self.lost.extend([(*pack, 0)]),
             Some(BucketEvent::Foreign(objects)) => self.foreign.clone_from(objects),
-            Some(BucketEvent::Deleted {
-                objects,
-                makes_room: true,
-            }) => self.given_up.extend(objects),
             Some(BucketEvent::Deleted { .. }) => {}
             _ => return Ok(()),
         }
-        let is_lost =
-            |object: &&ObjectId| !world.objects.contains_key(object) && !self.given_up.contains(object);
+        let is_lost = |object: &&ObjectId| !world.objects.contains_key(object);
         for (owner, objects, patience) in [
             ("the newest point", &self.own, POINTS_UNDER_WAY),
             ("another cluster", &self.foreign, u32::MAX),

@@ -1,5 +1,5 @@
 //! B6: every kept point restores what it did when it was written. It may lack a topic that asked
-//! for erasure, if the history says so, and what the store has lost or had no room for (R37).
+//! for erasure, if the history says so, and what the store has lost (R37).
 
 use std::collections::BTreeSet;
 
@@ -19,10 +19,6 @@ impl Check for HistoryIsWhole {
     fn after(&mut self, moment: &Moment<'_>, _: &World) -> Verdict {
         match moment.bucket() {
             Some(BucketEvent::Lost(object)) => self.excused.extend([*object]),
-            Some(BucketEvent::Deleted {
-                objects,
-                makes_room: true,
-            }) => self.excused.extend(objects),
             Some(BucketEvent::Purged(topic) | BucketEvent::Erases(topic)) => self.erasable.extend([*topic]),
             Some(BucketEvent::KeptLacks(round, names))
                 if !names.iter().any(|name| self.excused.contains(name)) =>

@@ -42,10 +42,9 @@ pub(crate) fn archived(start: u64, end: u64) -> EventKind {
     })
 }
 
-pub(crate) fn swept(makes_room: bool) -> EventKind {
+pub(crate) fn swept() -> EventKind {
     bucket(BucketEvent::Deleted {
         objects: vec![OBJECT],
-        makes_room,
     })
 }
 

@@ -44,20 +44,14 @@ pub(crate) fn needed_by(store: &mut Store, name: ObjectName) -> Vec<ObjectName> 
 }
 
 impl Observer<'_> {
-    /// Lets a broker's edit take effect. `found_full` is true if the store has refused that broker
-    /// for lack of room since its last point.
-    pub(crate) fn land(&mut self, edit: Edit, found_full: bool, now_ms: i64) {
+    /// Lets a broker's edit take effect.
+    pub(crate) fn land(&mut self, edit: Edit, now_ms: i64) {
         let mut point = None;
         match &edit {
             Edit::Delete(names) => {
                 self.stats.swept_objects += names.len() as u64;
-                let may_go = |name: &ObjectName| {
-                    !matches!(name, ObjectName::Pack { .. }) && Some(*name) != self.store.newest
-                };
-                let makes_room = found_full && names.iter().all(may_go);
                 self.events.push(BucketEvent::Deleted {
                     objects: names.iter().copied().map(id_of).collect(),
-                    makes_room,
                 });
             }
             Edit::Put(name, contents) => {

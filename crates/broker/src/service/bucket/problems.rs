@@ -189,19 +189,17 @@ impl Facts<'_> {
         let mut found = own_stop.map_or_default(stopped);
         let check_store = "check the store, and the network to it";
         if let Some(failure) = &store.failure {
-            let advice = match failure.error.kind {
-                FailureKind::Forbidden => "check the credentials and the bucket's policy",
-                FailureKind::Full => {
-                    "enlarge the store. After ten minutes the history gives way, and then shorter retention frees room"
-                }
-                _ => check_store,
+            let (kind, advice) = match failure.error.kind {
+                FailureKind::Forbidden => (Failure, "check the credentials and the bucket's policy"),
+                FailureKind::Full => (ProblemKind::Stop, "enlarge the store"),
+                _ => (Failure, check_store),
             };
             let fact = format!(
                 "requests have failed for {} s: {}",
                 failure.age.as_secs(),
                 failure.error
             );
-            found.push((Failure, fact, advice));
+            found.push((kind, fact, advice));
         } else if store.slow_requests > 0 {
             let fact = format!(
                 "the store is slow: a request has waited for {} s",

@@ -9,11 +9,11 @@ pub(super) fn cases() -> Cases {
             ("evicted before the commit", after_upload([trimmed(1, 2)])),
             (
                 "a listed segment is deleted",
-                after_upload([archived(0, 2), swept(true)]),
+                after_upload([archived(0, 2), swept()]),
             ),
             (
                 "a deleted segment is listed",
-                after_upload([swept(false), archived(0, 2)]),
+                after_upload([swept(), archived(0, 2)]),
             ),
             ("the list ends early", after_upload([archived(0, 3)])),
             (

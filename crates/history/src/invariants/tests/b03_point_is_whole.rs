@@ -11,19 +11,16 @@ pub(super) fn cases() -> Cases {
                 "a lost pack stays named",
                 after_upload(then(vec![bucket(BucketEvent::Lost(OBJECT))], vec![point(); 5])),
             ),
-            ("deleted after the point", after_upload([point(), swept(false)])),
-            ("deleted before the point", after_upload([swept(false), point()])),
+            ("deleted after the point", after_upload([point(), swept()])),
+            ("deleted before the point", after_upload([swept(), point()])),
             (
                 "another cluster's object",
-                after_upload([bucket(BucketEvent::Foreign(vec![OBJECT])), swept(false)]),
+                after_upload([bucket(BucketEvent::Foreign(vec![OBJECT])), swept()]),
             ),
         ],
-        good: vec![
-            (
-                "a newer point",
-                after_upload([point(), bucket(BucketEvent::Point(Vec::new())), swept(false)]),
-            ),
-            ("a full store", after_upload([point(), swept(true)])),
-        ],
+        good: vec![(
+            "a newer point",
+            after_upload([point(), bucket(BucketEvent::Point(Vec::new())), swept()]),
+        )],
     }
 }

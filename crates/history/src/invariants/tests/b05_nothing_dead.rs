@@ -18,7 +18,7 @@ pub(super) fn cases() -> Cases {
         ],
         good: vec![(
             "erased",
-            after_upload([purged(), swept(false), bucket(BucketEvent::Erased)]),
+            after_upload([purged(), swept(), bucket(BucketEvent::Erased)]),
         )],
     }
 }

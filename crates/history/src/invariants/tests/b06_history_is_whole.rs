@@ -9,12 +9,11 @@ pub(super) fn cases() -> Cases {
     let restored = |differing| bucket(BucketEvent::KeptRestored(1, differing));
     Cases {
         bad: vec![
-            ("a swept object", after_upload([swept(false), lacks()])),
+            ("a swept object", after_upload([swept(), lacks()])),
             ("an erasure that nobody asked for", after_upload([without()])),
             ("other records", after_upload([restored(vec![p0()])])),
         ],
         good: vec![
-            ("a full store", after_upload([swept(true), lacks()])),
             (
                 "a lost pack",
                 after_upload([bucket(BucketEvent::Lost(OBJECT)), lacks()]),

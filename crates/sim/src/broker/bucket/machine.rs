@@ -22,7 +22,6 @@ pub(super) struct Machine {
     /// The process's clock, which a procedure may read while it has a replica.
     pub(super) now: Cell<Duration>,
     cached: RefCell<BTreeSet<ObjectName>>,
-    found_full: Cell<bool>,
 }
 
 /// Gives the parts back when it is dropped, so that a panic keeps its history.
@@ -58,7 +57,6 @@ impl Machine {
             parts: RefCell::new((None, Some(unused))),
             now: Cell::default(),
             cached: RefCell::default(),
-            found_full: Cell::default(),
         }
     }
 
@@ -107,8 +105,6 @@ impl Machine {
 
     fn fail(&self, kind: FailureKind) -> BucketError {
         self.with(|_, context| context.history.stats.failed_requests += 1);
-        self.found_full
-            .set(self.found_full.get() || kind == FailureKind::Full);
         failure(kind)
     }
 }
@@ -156,13 +152,7 @@ impl Access for Machine {
                 .draw_course(process.broker, written, context.now, &mut context.random);
             if let Some(after) = course.effect {
                 context.history.stats.late_edits += u64::from(after > course.took);
-                context.later(
-                    after,
-                    SimEvent::Store {
-                        edit: Box::new(edit),
-                        found_full: self.found_full.get(),
-                    },
-                );
+                context.later(after, SimEvent::Store { edit: Box::new(edit) });
             }
             course
         });
@@ -173,7 +163,6 @@ impl Access for Machine {
             (_, Some(name)) if !self.with(|_, context| context.store.listing.contains_key(&name)) => {
                 return Err(self.fail(FailureKind::Unavailable));
             }
-            (_, Some(ObjectName::Point { .. })) => self.found_full.set(false),
             _ => {}
         }
         Ok(())
