@@ -1931,6 +1931,8 @@ pub enum TroubleKind {
     DeletedTopicAtRisk = 43,
     /// A topic refuses new idempotent producers. Only a warning.
     ProducersFull = 44,
+    /// Retention has deleted nothing since a recovery. Only a warning.
+    RetentionRests = 45,
 }
 impl TroubleKind {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -1953,6 +1955,7 @@ impl TroubleKind {
             Self::LoginOptional => "TROUBLE_KIND_LOGIN_OPTIONAL",
             Self::DeletedTopicAtRisk => "TROUBLE_KIND_DELETED_TOPIC_AT_RISK",
             Self::ProducersFull => "TROUBLE_KIND_PRODUCERS_FULL",
+            Self::RetentionRests => "TROUBLE_KIND_RETENTION_RESTS",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -1972,6 +1975,7 @@ impl TroubleKind {
             "TROUBLE_KIND_LOGIN_OPTIONAL" => Some(Self::LoginOptional),
             "TROUBLE_KIND_DELETED_TOPIC_AT_RISK" => Some(Self::DeletedTopicAtRisk),
             "TROUBLE_KIND_PRODUCERS_FULL" => Some(Self::ProducersFull),
+            "TROUBLE_KIND_RETENTION_RESTS" => Some(Self::RetentionRests),
             _ => None,
         }
     }
@@ -2150,7 +2154,7 @@ pub struct ExchangeBinding {
     /// Ignored in a request.
     #[prost(string, optional, tag = "5")]
     pub creator: ::core::option::Option<::prost::alloc::string::String>,
-    /// True while a rule that denies its creator keeps messages from it. Ignored in a request.
+    /// Always false: no rule stops a binding.
     #[prost(bool, tag = "6")]
     pub stopped: bool,
 }

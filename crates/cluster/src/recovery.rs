@@ -121,6 +121,7 @@ pub fn recover(old: &ClusterImage, voters: &[BrokerId], survivors: &Survivors, i
         changes.push(Change::Schemas(schemas::after_recovery(&old.schemas)));
     }
     let mut bucket = old.bucket.after_recovery();
+    bucket.retention_rests = old.feature_level >= level::SIXTH;
     if bucket.is_active() && old.lineage.0.is_empty() && old.feature_level >= level::SIXTH {
         bucket.ancestor = old.cluster_id;
     }

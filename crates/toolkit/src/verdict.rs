@@ -219,6 +219,11 @@ fn as_warning(id: u32, Trouble { kind, message }: &Trouble) -> HealthFinding {
             "serves clients without a login",
             message.advice(),
         ),
+        TroubleKind::RetentionRests => (
+            FindingKind::BrokerTrouble,
+            "reports that retention rests",
+            message.advice(),
+        ),
         TroubleKind::DeletedTopicAtRisk => (
             FindingKind::BrokerTrouble,
             "reports that a deleted topic lacks a replica",

@@ -41,6 +41,8 @@ pub enum TroubleKind {
     DeletedTopicAtRisk,
     /// A topic refuses new idempotent producers. This is only a warning.
     ProducersFull,
+    /// Retention has deleted nothing since a recovery. This is only a warning.
+    RetentionRests,
     /// A cause that only a newer version knows.
     Unknown,
 }

@@ -34,6 +34,13 @@ async fn last_directory_gives_all_it_had_and_readers_miss_nothing_new() -> Resul
     run(&cluster, &format!("{recover} --accept-loss"))?;
     let client = start_recovered(&mut cluster).await?;
     assert_eq!((count(&cluster, "orders")?, count(&cluster, "audit")?), (15, 0));
+    let health = attempt(&cluster, "cluster health")?;
+    let shown = String::from_utf8_lossy(&[health.stdout, health.stderr].concat()).into_owned();
+    assert!(shown.contains("resume-retention"), "{shown}");
+    assert_eq!(
+        run_json(&cluster, "bucket resume-retention --yes")?["resumed"],
+        true
+    );
     for topic in ["orders", "audit"] {
         send(&client, topic, 100..120).await?;
     }

@@ -21,6 +21,7 @@ impl From<Trouble> for v1::Trouble {
             TroubleKind::LoginOptional => v1::TroubleKind::LoginOptional,
             TroubleKind::DeletedTopicAtRisk => v1::TroubleKind::DeletedTopicAtRisk,
             TroubleKind::ProducersFull => v1::TroubleKind::ProducersFull,
+            TroubleKind::RetentionRests => v1::TroubleKind::RetentionRests,
             TroubleKind::Unknown => v1::TroubleKind::Unspecified,
         };
         Self {
@@ -41,6 +42,7 @@ impl From<&v1::Trouble> for Trouble {
             v1::TroubleKind::LoginOptional => TroubleKind::LoginOptional,
             v1::TroubleKind::DeletedTopicAtRisk => TroubleKind::DeletedTopicAtRisk,
             v1::TroubleKind::ProducersFull => TroubleKind::ProducersFull,
+            v1::TroubleKind::RetentionRests => TroubleKind::RetentionRests,
             v1::TroubleKind::SignOnUnsafe => TroubleKind::SignOnUnsafe,
             v1::TroubleKind::RecordsLost => TroubleKind::RecordsLost,
             v1::TroubleKind::QuotaReached => TroubleKind::QuotaReached,
@@ -72,7 +74,7 @@ impl v1::DescribeBrokerResponse {
 mod tests {
     use super::*;
 
-    const KINDS: [TroubleKind; 14] = [
+    const KINDS: [TroubleKind; 15] = [
         TroubleKind::DiskFull,
         TroubleKind::DamagedData,
         TroubleKind::MessageIdsFull,
@@ -85,6 +87,7 @@ mod tests {
         TroubleKind::MirrorBehind,
         TroubleKind::LoginOptional,
         TroubleKind::ProducersFull,
+        TroubleKind::RetentionRests,
         TroubleKind::DeletedTopicAtRisk,
         TroubleKind::Unknown,
     ];

@@ -123,7 +123,7 @@ impl BucketService {
         is_dry_run: bool,
         within: Duration,
     ) -> Result<Option<BTreeMap<String, Reprieve>>, Refusal> {
-        self.admit(caller)?;
+        caller.authorize_cluster(Operation::Alter)?;
         let (image, mut topics) = (self.metadata.image(), BTreeMap::<_, Reprieve>::new());
         if !image.bucket.retention_rests {
             return Ok(None);

@@ -35,7 +35,15 @@ impl QueueService {
         let mirrors = is_first.then(|| mirrors::warnings(&image, self.now_ms()));
         let deleted = is_first.then(|| deleted_at_risk(&image, &lister));
         let producers = self.shared.replicas.producer_shortage();
+        // A bucket's report has this warning too.
+        let rests = (is_first && image.bucket.retention_rests && !image.bucket.is_active()).then(|| {
+            Explanation::new(
+                "retention has deleted nothing since the recovery, so the logs grow and deleted topics stay",
+                "run `tidelog bucket resume-retention`, which first shows what it would delete",
+            )
+        });
         let kinds = [
+            (TroubleKind::RetentionRests, Vec::from_iter(rests)),
             (TroubleKind::ProducersFull, Vec::from_iter(producers)),
             (TroubleKind::DeletedTopicAtRisk, deleted.unwrap_or_default()),
             (TroubleKind::MirrorBehind, mirrors.unwrap_or_default()),

@@ -64,7 +64,8 @@ impl Preview {
             gaps: gaps.keys().filter_map(name).collect(),
             raised_feature_level: (image.feature_level > old.image().feature_level)
                 .then_some(image.feature_level.0),
-            retention_rests: old.image().bucket.is_active() && image.feature_level >= SIXTH,
+            retention_rests: image.bucket.retention_rests
+                || (old.image().bucket.is_active() && image.feature_level >= SIXTH),
         }
     }
 
