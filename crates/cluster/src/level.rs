@@ -245,7 +245,7 @@ fn required_level(command: &Command) -> Option<(FeatureLevel, String)> {
         Command::AlterMirror(_) => return Some((SIXTH, "a mirror".to_owned())),
         Command::EndQueues(_) => return Some((SIXTH, "a queue that outlasts its deletion".to_owned())),
         Command::AlterRouting(alter) if alter.edits.iter().any(|one| one.subscriber.is_some()) => {
-            return Some((SIXTH, "a binding that a deny stops".to_owned()));
+            return Some((SIXTH, "a binding with its creator's teams".to_owned()));
         }
         Command::AlterRouting(alter) => {
             let newest = alter.edits.iter().find_map(|one| needs_sixth(&one.edit));

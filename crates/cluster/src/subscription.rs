@@ -1,17 +1,17 @@
-//! Finds the bindings that a deny stops. A removed rule or a deleted user stops none, because a
-//! colleague who leaves must not cut off a queue.
+//! Judges the creators of bindings, and the readers of the queues behind them. No rule changes a
+//! message's route, because a colleague who leaves must not cut off a queue.
 
+use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
-use tidelog_types::{QueueId, UserName};
+use tidelog_types::QueueId;
 
 use crate::image::ClusterImage;
-use crate::routing::sns::Subscription;
-use crate::routing::{Binding, Destination, Key, Stamp};
+use crate::routing::{Binding, Destination, ExchangeName, Key, Stamp, sns};
 use crate::security::{Grantee, Operation, Resource, SecurityImage};
 
-/// No client has this address. A deny for some hosts stops no binding, as its user may have others.
+/// No client has this address. A user who is denied at some hosts may have others.
 const ANY_HOST: IpAddr = IpAddr::V4(Ipv4Addr::BROADCAST);
 
 /// The status of a binding's creator by the rules.
@@ -62,15 +62,12 @@ pub fn status(image: &ClusterImage, security: &SecurityImage, binding: &Binding,
     }
 }
 
-/// Returns the creator of a binding that a deny stops.
-pub fn stopped_for<'a>(image: &'a ClusterImage, binding: &Arc<Binding>) -> Option<&'a UserName> {
-    if !image.security.has_denies() {
-        return None;
-    }
-    let stamp = image.routing.stamp(&Key::Binding(Arc::clone(binding)))?;
-    let is_stopped =
-        stamp.subscriber.is_some() && status(image, &image.security, binding, stamp) == Status::Denied;
-    stamp.creator.as_ref().filter(|_| is_stopped)
+/// True if a deny concerns the creator of a binding from level 6 on.
+pub(crate) fn is_denied(image: &ClusterImage, binding: &Arc<Binding>) -> bool {
+    let stamp = image.routing.stamp(&Key::Binding(Arc::clone(binding)));
+    stamp.is_some_and(|own| {
+        own.subscriber.is_some() && status(image, &image.security, binding, own) == Status::Denied
+    })
 }
 
 fn topic_of(image: &ClusterImage, queue: QueueId) -> Option<&str> {
@@ -78,27 +75,68 @@ fn topic_of(image: &ClusterImage, queue: QueueId) -> Option<&str> {
     Some(image.topic(topic.id)?.name.as_str())
 }
 
-/// Returns the redrive queue of an SNS subscription, unless it is deleted, or a deny keeps the
-/// subscription's creator from writing there.
-pub fn redrive_queue(image: &ClusterImage, subscription: &Subscription) -> Option<QueueId> {
-    let id = subscription
-        .redrive_queue()
-        .filter(|id| image.live_queue(*id).is_some())?;
-    let is_denied = || {
-        let stamp = image
-            .routing
-            .stamp(&Key::Binding(Arc::clone(&subscription.binding)))?;
-        let grantee = Grantee {
-            user: stamp.creator.as_ref()?,
-            teams: &stamp.subscriber.as_ref()?.teams,
-            has_all: false,
+/// False if [`barred_source`] finds nothing for this user at any queue.
+pub fn may_bar(image: &ClusterImage, user: &tidelog_types::UserName) -> bool {
+    image.security.has_denies() || image.routing.held_bindings.held(Some(user)) > 0
+}
+
+/// Returns an exchange whose messages reach a queue, and that keeps `reader` from reading it. That
+/// is one which is denied to the reader, or which it has bound with a right that it has lost.
+pub fn barred_source(
+    image: &ClusterImage,
+    (reader, address): (Grantee<'_>, Option<IpAddr>),
+    queue: Destination,
+) -> Option<ExchangeName> {
+    let (routing, rules) = (&image.routing, &image.security);
+    let (mut seen, mut open) = (BTreeSet::new(), vec![queue]);
+    while let Some(destination) = open.pop() {
+        let (redrives, alternates) = match &destination {
+            Destination::Queue(id) => (Some(routing.redriving_to(*id)), None),
+            Destination::Exchange(name) => (None, Some(routing.with_alternate(name))),
+            Destination::Memory(_) => (None, None),
         };
-        let topic = Resource::Topic(topic_of(image, id)?);
-        Some(
-            image
-                .security
-                .denies(grantee, Some(ANY_HOST), Operation::Write, topic),
-        )
-    };
-    (is_denied() != Some(true)).then_some(id)
+        let bindings = routing
+            .bindings_to(&destination)
+            .chain(redrives.into_iter().flatten());
+        let ways = bindings.map(|binding| (&binding.source, Some(binding)));
+        let mut allowed = None;
+        for (source, binding) in ways.chain(alternates.into_iter().flatten().map(|name| (name, None))) {
+            if allowed == Some(source) {
+                continue;
+            }
+            let resource = Resource::Topic(source.as_str());
+            let stamp = || routing.stamp(&Key::Binding(Arc::clone(binding?)));
+            if rules.allows(reader, address, Operation::Read, resource) {
+                allowed = Some(source);
+            } else if rules.denies(reader, address, Operation::Read, resource)
+                || stamp().is_some_and(|own| own.creator.as_ref() == Some(reader.user))
+            {
+                return Some(source.clone());
+            }
+            if seen.insert(source.clone()) {
+                open.push(Destination::Exchange(source.clone()));
+            }
+        }
+    }
+    None
+}
+
+/// Returns the stored queues that messages can reach from here.
+pub fn queues_behind(image: &ClusterImage, first: Destination) -> BTreeSet<QueueId> {
+    let (mut seen, mut open) = (BTreeSet::from([first.clone()]), vec![first]);
+    while let Some(destination) = open.pop() {
+        let Destination::Exchange(name) = destination else {
+            continue;
+        };
+        let bindings = || image.routing.bindings_from(&name);
+        let next = (bindings().map(|binding| binding.destination.clone()))
+            .chain(bindings().filter_map(|binding| sns::redrive_queue(binding).map(Destination::Queue)))
+            .chain(image.routing.alternate_of(&name).map(Destination::Exchange));
+        open.extend(next.filter(|next| seen.insert(next.clone())));
+    }
+    let stored = seen.into_iter().filter_map(|destination| match destination {
+        Destination::Queue(id) => Some(id),
+        _ => None,
+    });
+    stored.collect()
 }

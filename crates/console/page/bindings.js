@@ -10,7 +10,7 @@ import { table } from './table.js';
 /** @typedef {{type: string, name: string | null, broker?: number}} Destination */
 /**
  * @typedef {{
- *   source: string, destination: Destination, key: string, arguments: Arguments, stopped: boolean,
+ *   source: string, destination: Destination, key: string, arguments: Arguments,
  * }} Binding
  */
 /** @typedef {{bindings: Binding[], next: string | null}} BindingPage */
@@ -64,7 +64,7 @@ export const parseArguments = (text) => {
 export const bindingTable = (bindings, heading, end, action) => {
   /** @type {(binding: Binding) => unknown[]} */
   const row = (one) => [
-    [end(one), one.stopped && h('div', { class: 'warn' }, 'stopped by a deny')],
+    end(one),
     one.key ? h('div', { class: 'mono stored' }, one.key) : quiet('empty'),
     argumentLines(one.arguments),
     ...(action ? [action(one)] : []),

@@ -116,7 +116,7 @@ pub fn binding_json(one: &ExchangeBinding) -> Value {
         "key": one.key,
         "arguments": arguments_json(&one.arguments),
         "creator": one.creator,
-        "stopped": one.is_stopped,
+        "stopped": false,
     })
 }
 

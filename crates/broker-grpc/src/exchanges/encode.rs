@@ -88,7 +88,7 @@ pub(super) fn destination(recipient: &Recipient) -> v1::Destination {
 
 pub(super) fn binding(one: &BindingDescription) -> v1::ExchangeBinding {
     v1::ExchangeBinding {
-        stopped: one.is_stopped,
+        stopped: false,
         source: one.source.to_string(),
         destination: Some(destination(&one.destination)),
         key: one.key.to_string(),

@@ -88,8 +88,6 @@ pub struct ExchangeBinding {
     pub arguments: Arguments,
     /// The user who made the binding. Only lists set it.
     pub creator: Option<String>,
-    /// True while a rule that denies that user keeps messages from it. Only lists set it.
-    pub is_stopped: bool,
 }
 
 impl ExchangeBinding {
@@ -101,7 +99,6 @@ impl ExchangeBinding {
             key: key.into(),
             arguments: Arguments::new(),
             creator: None,
-            is_stopped: false,
         }
     }
 }

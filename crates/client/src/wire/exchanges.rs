@@ -50,7 +50,6 @@ impl TryFrom<v1::ExchangeBinding> for ExchangeBinding {
 
     fn try_from(message: v1::ExchangeBinding) -> Result<Self> {
         Ok(Self {
-            is_stopped: message.stopped,
             source: message.source,
             destination: destination(message.destination.unwrap_or_default())?,
             key: message.key,

@@ -19,7 +19,7 @@ use crate::routing::{
     AlterRouting, Arguments, Binding, Consumer, Destination, Edit, EditRequest, Entry, Exchange,
     ExchangeName, Key, Policy, Stamp, size_bytes,
 };
-use crate::subscription::{Status, status, stopped_for};
+use crate::subscription::{Status, is_denied, status};
 
 /// Maximum number of a vhost's policies in one layer. Each of its queues is compared with all.
 const MAX_VHOST_POLICIES: usize = 250;
@@ -390,14 +390,14 @@ impl Check<'_> {
         self.addition(Space::Bindings, binding.weight())
     }
 
-    /// A user without room for the binding leaves it with its owner, unless a deny stops it there.
+    /// A user without room for the binding leaves it with its owner, unless that one is denied.
     fn take_over(&self, binding: &Arc<Binding>) -> Result<EditEffect, Refusal> {
         let stamp = self.image.routing.stamp(&Key::Binding(Arc::clone(binding)));
         let Some(stamp) = stamp.filter(|stamp| stamp.creator != self.request.user) else {
             return Ok(EditEffect::Change);
         };
         match self.addition(Space::Bindings, binding.weight()) {
-            Err(_) if stopped_for(self.image, binding).is_none() => Ok(EditEffect::NoneSince(stamp.index)),
+            Err(_) if !is_denied(self.image, binding) => Ok(EditEffect::NoneSince(stamp.index)),
             other => other,
         }
     }

@@ -13,7 +13,7 @@ use crate::security::{
     Edit, Entry, Key, MAX_EDITS, MAX_ENTRIES, MAX_RULES, Permission, Quota, Rule, SecurityImage, User,
     not_local,
 };
-use crate::subscription::stopped_for;
+use crate::subscription::is_denied;
 
 /// Applies the edits in order. If one is refused, none takes effect.
 pub(super) fn alter(image: &ClusterImage, alter: &AlterSecurity) -> Decision {
@@ -40,9 +40,9 @@ pub(super) fn alter(image: &ClusterImage, alter: &AlterSecurity) -> Decision {
     Ok((draft.changes, CommandOutput::SecurityAltered))
 }
 
-/// A deleted user keeps its denies while they stop a binding, which would otherwise go on.
+/// Below level 7 a deleted user keeps the denies that concern its bindings, as 1.1.0 decides.
 fn denies_in_use(image: &ClusterImage, security: &SecurityImage, edit: &Edit) -> Vec<Rule> {
-    let Edit::DeleteUser(user) = edit else {
+    let (Edit::DeleteUser(user), true) = (edit, image.feature_level < crate::level::SEVENTH) else {
         return Vec::new();
     };
     let mut denies: Vec<_> = security
@@ -54,7 +54,7 @@ fn denies_in_use(image: &ClusterImage, security: &SecurityImage, edit: &Edit) ->
         .routing
         .bindings()
         .filter(|(_, stamp)| stamp.creator.as_ref() == Some(user));
-    if !denies.is_empty() && !own.any(|(binding, _)| stopped_for(image, binding).is_some()) {
+    if !denies.is_empty() && !own.any(|(binding, _)| is_denied(image, binding)) {
         denies.clear();
     }
     denies

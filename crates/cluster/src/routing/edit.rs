@@ -30,7 +30,7 @@ pub struct EditRequest {
     /// The caller's vhost, for reserved names and refusals. The edit has the cluster's names.
     pub vhost: Vhost,
     pub user: Option<UserName>,
-    /// Set for a policy, and for a binding that a deny for `user` is to stop.
+    /// Set for a policy, and for a binding to a stored queue or an exchange.
     pub subscriber: Option<Arc<Subscriber>>,
     pub edit: Edit,
 }

@@ -60,7 +60,7 @@ pub struct Stamp {
     pub index: MetadataIndex,
     /// The user to whose share the entry counts.
     pub creator: Option<UserName>,
-    /// Set for a policy, and for a binding that a deny for its creator stops. From level 6.
+    /// Set for a policy, and for a binding to a stored queue or an exchange. From level 6.
     pub subscriber: Option<Arc<Subscriber>>,
 }
 

@@ -11,7 +11,7 @@ use super::exchange::Exchange;
 use super::memory_id::MemoryQueueId;
 use super::names::{ExchangeName, RESERVED, Vhost};
 use super::policy::{Policy, PolicyId, PolicyTarget};
-use super::sns::Subscription;
+use super::sns::{self, Subscription};
 use super::table::Table;
 use super::value::{Arguments, size_bytes};
 use crate::holdings::Holdings;
@@ -32,6 +32,9 @@ pub struct RoutingImage {
     names: OrdSet<ExchangeName>,
     tables: OrdMap<ExchangeName, Table>,
     by_destination: Groups<Destination, Arc<Binding>>,
+    /// The SNS subscriptions by their redrive queues.
+    by_redrive: Groups<QueueId, Arc<Binding>>,
+    by_alternate: Groups<ExchangeName, ExchangeName>,
     by_queue: Groups<QueueId, (MetadataIndex, ConsumerId)>,
     claimants: Groups<GroupId, MemoryQueueId>,
     pub(crate) held_exchanges: Holdings,
@@ -124,6 +127,30 @@ impl RoutingImage {
             .policies_for(&vhost, vhost.local(name.as_str()), PolicyTarget::Exchange)
             .next()?;
         (!policy.is_operator).then(|| Arc::clone(policy))
+    }
+
+    /// Returns an exchange's own alternate exchange, or else that of its policy.
+    pub fn alternate_of(&self, name: &ExchangeName) -> Option<ExchangeName> {
+        let own = self.exchange(name)?.alternate.clone();
+        own.or_else(|| self.policy_of(name)?.alternate())
+    }
+
+    /// Returns the exchanges that have this alternate exchange, with repetitions.
+    pub(crate) fn with_alternate<'a>(
+        &'a self,
+        name: &'a ExchangeName,
+    ) -> impl Iterator<Item = &'a ExchangeName> {
+        let is_named = self
+            .policies()
+            .any(|(policy, _)| policy.alternate().as_ref() == Some(name));
+        let by_policy = self.names.iter().take_while(move |_| is_named);
+        let by_policy = by_policy.filter(move |own| self.alternate_of(own).as_ref() == Some(name));
+        self.by_alternate.of(name).chain(by_policy)
+    }
+
+    /// Returns the SNS subscriptions that have this redrive queue.
+    pub(crate) fn redriving_to(&self, queue: QueueId) -> impl Iterator<Item = &Arc<Binding>> {
+        self.by_redrive.of(&queue)
     }
 
     /// Returns the vhost of a built-in exchange, if that vhost has a policy.
@@ -382,6 +409,9 @@ impl RoutingImage {
         let (holdings, weight) = match entry {
             Entry::Exchange(name, exchange) => {
                 self.file_name(name);
+                if let Some(alternate) = &exchange.alternate {
+                    self.by_alternate.set(alternate.clone(), name.clone(), is_present);
+                }
                 let bytes = size_bytes(&exchange.arguments);
                 let (before, after) = if is_present { (0, bytes) } else { (bytes, 0) };
                 self.held_arguments.change(stamp.creator.as_ref(), before, after);
@@ -396,6 +426,9 @@ impl RoutingImage {
                 self.file_name(&binding.source);
                 self.by_destination
                     .set(binding.destination.clone(), Arc::clone(binding), is_present);
+                if let Some(queue) = sns::redrive_queue(binding) {
+                    self.by_redrive.set(queue, Arc::clone(binding), is_present);
+                }
                 (&mut self.held_bindings, binding.weight())
             }
             Entry::Consumer(id, consumer) => {

@@ -130,7 +130,7 @@ impl Subscription {
     }
 
     pub fn redrive_queue(&self) -> Option<QueueId> {
-        self.text(REDRIVE_ID)?.parse().ok().map(QueueId)
+        redrive_queue(&self.binding)
     }
 
     /// Returns the id in its ARN.
@@ -235,4 +235,15 @@ pub(crate) fn as_attribute(header: &Value) -> (&'static str, String) {
             header.as_str().map_or_else(|| header.to_string(), str::to_owned),
         ),
     }
+}
+
+/// Returns the redrive queue of a binding that is a subscription.
+pub(crate) fn redrive_queue(binding: &Binding) -> Option<QueueId> {
+    binding
+        .arguments
+        .get(REDRIVE_ID)?
+        .as_str()?
+        .parse()
+        .ok()
+        .map(QueueId)
 }

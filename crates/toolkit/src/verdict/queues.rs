@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, HashSet};
 
 use futures::StreamExt;
 use tidelog_client::Admin;
-use tidelog_client::admin::v1::list_bindings_request::End;
 use tidelog_client::admin::v1::{DescribeQueueResponse, Hindrance, QueueSummary};
 use tidelog_types::HindranceKind;
 use tidelog_types::advice::{Explanation, HasAdvice};
@@ -13,7 +12,7 @@ use tidelog_types::setting::queue::{DEAD_LETTER_EXCHANGE, TIME_TO_LIVE_MS};
 
 use super::{HealthFinding, sentence};
 use crate::FindingKind;
-use crate::admin::{AdminExt as _, ExchangesExt as _, non_empty};
+use crate::admin::{AdminExt as _, non_empty};
 use crate::units::rough_duration;
 
 /// The first feature level that has queues.
@@ -23,7 +22,6 @@ const MAX_CONCURRENT_REQUESTS: usize = 16;
 const OLD_BACKLOG_MS: i64 = 15 * 60 * 1000;
 /// Maximum number of queues with such a backlog that are looked at, the oldest first.
 const MAX_LOOKS: usize = 64;
-const MAX_EXCHANGES: usize = 256;
 
 /// Returns the queues that are held up or stand, and those that hold a record for over twice its
 /// topic's `retention.ms`. A topic that cannot be described is not judged.
@@ -92,29 +90,6 @@ async fn late_timer(admin: &Admin, queue: &QueueSummary, lead_ms: i64) -> Option
         format!("its oldest record's timestamp is {lead} ahead, so the record goes on that much later");
     let action = "check the clocks, and wait, or receive its messages and send them again";
     Some(stands(name, &effect, action))
-}
-
-/// Names the exchanges at which a deny stops bindings. It looks at the first page of each, and only
-/// at the exchanges with the most bindings.
-pub async fn stopped_bindings(admin: &Admin) -> Vec<String> {
-    let exchanges = &admin.exchanges("/");
-    let mut bound = exchanges.tools().list_exchanges().await.unwrap_or_default();
-    bound.retain(|one| one.binding_count > 0);
-    bound.sort_by_key(|one| std::cmp::Reverse(one.binding_count));
-    let looks = bound.iter().take(MAX_EXCHANGES).map(|one| async move {
-        let name = &one.exchange().name;
-        let (page, _) = exchanges
-            .tools()
-            .bindings_page(End::Exchange(name.to_owned()), 0, None)
-            .await
-            .ok()?;
-        let user = page.into_iter().find(|binding| binding.is_stopped)?.creator?;
-        Some(format!(
-            "a deny for user {user} stops a binding of exchange \"{name}\", so its queue misses messages; \
-             unbind it, or remove the deny"
-        ))
-    });
-    all(looks.collect()).await.into_iter().flatten().collect()
 }
 
 /// Returns the age of an old backlog. Beside delayed records, the oldest may be one of those.

@@ -6,10 +6,11 @@ use tidelog_amqp::{Method, Value};
 use tidelog_tests::amqp::client::{AmqpClient, Login};
 use tidelog_tests::amqp::methods::Flag::{Durable, Exclusive};
 use tidelog_tests::amqp::methods::{
-    DEAD_LETTER_EXCHANGE, bind, consume, declare, declare_with, exchange, prefetch, purge, reject, unbind,
+    DEAD_LETTER_EXCHANGE, bind, consume, declare, declare_with, delete, delete_exchange, exchange, get,
+    prefetch, purge, unbind,
 };
 use tidelog_tests::cluster::{Cluster, READY};
-use tidelog_tests::program::stderr;
+use tidelog_tests::program::{Program, stderr};
 use tidelog_tests::{amqp, secure, wait};
 
 const MAX_CONNECTIONS: usize = 20;
@@ -99,96 +100,83 @@ async fn user_with_all_connections_keeps_out_only_itself() -> Result<()> {
 }
 
 #[tokio::test]
-async fn only_a_deny_or_the_owner_ends_a_subscription() -> Result<()> {
-    let mut site = Site::start(1).await?;
-    site.connect("ada")
-        .await?
-        .call(exchange("ada-events", "fanout"))
-        .await?;
-    let methods = [declare("eve-copy", Durable), bind("ada-events", "eve-copy", "")];
-    site.connect("eve").await?.call_all(methods).await?;
-    for (line, warning, is_routed) in [
-        ("acl remove eve read topic:*", "goes on", true),
-        ("acl add eve read topic:ada* --deny", "is stopped", false),
-        (
-            "acl remove eve read topic:ada* --deny",
-            "gets messages again",
-            true,
-        ),
-    ] {
-        let output = site.run(line)?;
-        ensure!(
-            output.contains(warning) && output.contains("eve-copy"),
-            "{line}: {output}"
-        );
-        if !is_routed {
-            ensure!(site.run("cluster health")?.contains("stops a binding"));
-            site.run("user delete eve")?;
-            site.cluster.broker(1).stop().await?;
-            site.cluster = site.cluster.started().await?;
-        }
-        assert_eq!(
-            site.connect("ada").await?.offer("ada-events", "", "a").await?,
-            is_routed,
-            "{line}"
-        );
-    }
-    let mut ada = site.connect("ada").await?;
-    ada.call(unbind("ada-events", "eve-copy", "")).await?;
-    assert!(!ada.offer("ada-events", "", "a").await?);
-    Ok(())
-}
-
-#[tokio::test]
-async fn dead_letter_waits_while_a_deny_stops_its_only_route() -> Result<()> {
+async fn user_who_loses_an_exchange_reads_no_queue_behind_it() -> Result<()> {
     let site = Site::start(1).await?;
-    let mut ada = site.connect("ada").await?;
-    let work = declare_with(
-        "ada-work",
-        Durable,
-        &[(DEAD_LETTER_EXCHANGE, "ada-failed".into())],
-    );
-    ada.call_all([
-        exchange("ada-failed", "fanout"),
-        work,
-        declare("ada-parked", Durable),
+    let (mut ada, mut eve) = (site.connect("ada").await?, site.connect("eve").await?);
+    ada.call(exchange("ada-events", "fanout")).await?;
+    let queues = ["eve-own", "eve-given", "eve-far"];
+    eve.call_all(queues.map(|name| declare(name, Durable))).await?;
+    eve.call_all([
+        bind("ada-events", "eve-own", ""),
+        exchange("eve-inner", "fanout"),
+        bind("eve-inner", "eve-far", ""),
     ])
     .await?;
-    site.connect("eve")
-        .await?
-        .call_all([declare("eve-copy", Durable), bind("ada-failed", "eve-copy", "")])
-        .await?;
-    site.run("acl add eve read topic:ada* --deny")?;
-    ada.put("", "ada-work", "job").await?;
-    let tag = ada.take("ada-work").await?.tag;
-    ada.send(reject(tag)).await?;
-    wait::until("the warning", READY, async || {
-        let shown = site.run("cluster health")?;
-        ensure!(
-            shown.contains("a deny stops the binding that would take"),
-            "{shown}"
-        );
-        Ok(())
-    })
-    .await?;
-    ada.call(bind("ada-failed", "ada-parked", "")).await?;
-    // A change of the rules ends the pause of refused letters.
-    site.run("acl add eve describe cluster")?;
-    assert_eq!(ada.take("ada-parked").await?.text(), "job");
+    site.run("exchange bind ada-events eve-given")?;
+    site.run("exchange bind ada-events eve-inner --to-exchange")?;
+    let is_barred = async |method: Method| {
+        let refusal = site.connect("eve").await?.call(method).await.err();
+        anyhow::Ok(refusal.is_some_and(|error| format!("{error:#}").contains("exchange \"ada-events\"")))
+    };
+    for (line, barred) in [
+        ("acl remove eve read topic:*", [true, false, false]),
+        ("acl add eve read topic:ada* --deny", [true; 3]),
+    ] {
+        site.run(line)?;
+        for (name, expected) in queues.into_iter().zip(barred) {
+            assert_eq!(is_barred(get(name)).await?, expected, "{line}: {name}");
+        }
+    }
+    ada.put("ada-events", "", "secret").await?;
+    for escape in [
+        unbind("eve-inner", "eve-far", ""),
+        delete_exchange("eve-inner", false),
+        delete("eve-far"),
+    ] {
+        assert!(is_barred(escape.clone()).await?, "{escape:?}");
+    }
+    let eve = Program::of(&site.cluster)
+        .with_env("TIDELOG_USER", "eve")
+        .with_env("TIDELOG_PASSWORD", &site.passwords[1]);
+    let shown = stderr(&eve.run(&["consume", "eve-far", "--from", "earliest", "-n", "1"])?);
+    ensure!(shown.contains("may not read that exchange"), "{shown}");
+    site.run("acl remove eve read topic:ada* --deny")?;
+    assert_eq!(site.connect("eve").await?.take("eve-far").await?.text(), "secret");
     Ok(())
 }
 
 #[tokio::test]
-async fn deny_spares_a_binding_that_another_user_has_bound_since() -> Result<()> {
+async fn queue_gets_its_messages_while_the_user_who_bound_it_is_locked_out() -> Result<()> {
     let site = Site::start(1).await?;
     site.run("acl add eve write topic:ada-jobs")?;
-    let (mut ada, method) = (site.connect("ada").await?, bind("ada-events", "ada-jobs", ""));
+    let mut ada = site.connect("ada").await?;
     ada.call_all([exchange("ada-events", "fanout"), declare("ada-jobs", Durable)])
         .await?;
-    site.connect("eve").await?.call(method.clone()).await?;
-    ada.call(method).await?;
-    site.run("acl add eve all topic:* --deny")?;
-    ada.put("ada-events", "", "a").await
+    site.connect("eve")
+        .await?
+        .call(bind("ada-events", "ada-jobs", ""))
+        .await?;
+    let output = site.run("acl add eve all topic:* --deny")?;
+    ensure!(
+        output.contains("goes on") && output.contains("ada-jobs"),
+        "{output}"
+    );
+    ada.put("ada-events", "", "a").await?;
+    assert_eq!(ada.take("ada-jobs").await?.text(), "a");
+    Ok(())
+}
+
+#[tokio::test]
+async fn right_to_describe_a_queue_suffices_for_its_count() -> Result<()> {
+    let site = Site::start(1).await?;
+    site.run("acl remove eve read topic:*")?;
+    site.run("acl add eve describe group:ada-jobs")?;
+    let mut ada = site.connect("ada").await?;
+    ada.declare("ada-jobs", Durable).await?;
+    ada.put("", "ada-jobs", "a").await?;
+    let status = site.connect("eve").await?.declare("ada-jobs", Durable).await?;
+    assert_eq!(status.message_count, 1);
+    Ok(())
 }
 
 #[tokio::test]

@@ -1,9 +1,11 @@
 //! The state that decides what a caller may do, and how fast.
 //!
 //! - `right`: a right that a call needs, and the sentence that refuses it
+//! - `bars`: the rights on a queue that an exchange withholds
 //! - `refusals`: the list and the log of refused calls
 //! - `bucket`, `buckets`, `stored`: the use of quotas
 
+mod bars;
 mod bucket;
 mod buckets;
 mod refusals;
@@ -40,6 +42,7 @@ pub struct Authorizer {
     pub images: watch::Receiver<Arc<ClusterImage>>,
     pub metrics: Arc<Metrics>,
     refusals: Mutex<Refusals>,
+    bars: Mutex<bars::Bars>,
     pub(in crate::service) buckets: Buckets,
     pub(in crate::service) stored: stored::StoredBytes,
 }
@@ -56,6 +59,7 @@ impl Authorizer {
             images,
             metrics,
             refusals: Mutex::default(),
+            bars: Mutex::default(),
             buckets: Buckets::default(),
             stored: stored::StoredBytes::default(),
         })
@@ -92,7 +96,7 @@ impl Authorizer {
         // A rule for all users does not cover a user that was deleted.
         self.by_rules((user, teams), |security, grantee| {
             self.exists(security, user) && right.is_granted(security, grantee, address)
-        })
+        }) && self.bar((user, teams), address, right).is_none()
     }
 
     /// True for a local super user. A provider's super user yields to a deny, because nothing else
@@ -110,11 +114,11 @@ impl Authorizer {
     }
 
     /// Asks a question about the rules that apply to a user.
-    pub(in crate::service) fn by_rules(
+    pub(in crate::service) fn by_rules<T>(
         &self,
         (user, teams): (&UserName, &Teams),
-        question: impl FnOnce(&SecurityImage, Grantee<'_>) -> bool,
-    ) -> bool {
+        question: impl FnOnce(&SecurityImage, Grantee<'_>) -> T,
+    ) -> T {
         let security = &self.images.borrow().security;
         let has_all = self
             .settings

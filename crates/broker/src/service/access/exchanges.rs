@@ -4,11 +4,13 @@ use std::sync::Arc;
 
 use tidelog_cluster::route::{self, Need};
 use tidelog_cluster::routing::{
-    DeadLetterExchange, ExchangeName, Key, Policy, PolicyId, PolicyTarget, Subscriber, Vhost,
+    DeadLetterExchange, Destination, Edit, ExchangeName, Key, Policy, PolicyId, PolicyTarget, Subscriber,
+    Vhost,
 };
 use tidelog_cluster::security::Operation;
+use tidelog_cluster::subscription::queues_behind;
 use tidelog_cluster::{ClusterImage, level};
-use tidelog_types::{ErrorCode, Refusal, UserName};
+use tidelog_types::{Refusal, UserName};
 
 use super::authorizer::{Right, SecurityMode};
 use super::caller::Caller;
@@ -38,12 +40,32 @@ impl Caller {
             Need::Login => self.authorize_any_user(),
             Need::Name(name) => self.authorize_topic_name(Operation::Write, name),
             Need::Topic(topic) => self.authorize_by_id(Operation::Write, topic),
-            Need::Exemption(user) if self.applies_rules_to(user) => Err(Refusal::new(
-                ErrorCode::TopicAuthorizationFailed,
-                "the binding is denied",
-            )),
-            Need::Exemption(_) => Ok(()),
         }
+    }
+
+    /// Refuses to cut a way to a queue from which the caller is barred. It could read that queue's
+    /// messages afterwards.
+    pub(in crate::service) fn authorize_cut(&self, image: &ClusterImage, edit: &Edit) -> Result<(), Refusal> {
+        let first = match edit {
+            _ if !self.is_restricted() => return Ok(()),
+            Edit::Unbind(binding) => binding.destination.clone(),
+            Edit::DeleteExchange { name, .. } => Destination::Exchange(name.clone()),
+            _ => return Ok(()),
+        };
+        let mut queues = queues_behind(image, first)
+            .into_iter()
+            .filter_map(|id| image.queues.get(&id));
+        let bar = queues.find_map(|queue| self.bar(Right::Group(Operation::Delete, queue.name.as_str())));
+        bar.map_or(Ok(()), Err)
+    }
+
+    /// Refuses a memory queue that a denied exchange reaches.
+    pub(in crate::service) fn authorize_sources(&self, queue: Destination) -> Result<(), Refusal> {
+        let reader = self.listener.authorizer.as_ref().zip(self.user());
+        let bar = reader.and_then(|(authorizer, user)| {
+            authorizer.bar_at((user, self.principal.teams()), self.address, queue)
+        });
+        bar.map_or(Ok(()), Err)
     }
 
     /// True if this caller's broker holds a user to the rules.

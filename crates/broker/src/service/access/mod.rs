@@ -292,9 +292,21 @@ impl Caller {
         !self.is_restricted() || self.has(right)
     }
 
+    /// Returns the refusal of a right that an exchange withholds.
+    fn bar(&self, right: Right<&str>) -> Option<Refusal> {
+        let user = (self.user()?, self.principal.teams());
+        self.listener.authorizer.as_ref()?.bar(user, self.address, right)
+    }
+
     fn require(&self, right: Right<&str>) -> Result<(), Refusal> {
         if self.has(right) {
             return Ok(());
+        }
+        if let Some(bar) = self.bar(right).filter(|_| self.is_restricted()) {
+            if let Some(authorizer) = &self.listener.authorizer {
+                authorizer.metrics.denials.inc();
+            }
+            return Err(bar);
         }
         if let Some(authorizer) = &self.listener.authorizer {
             authorizer.record(RefusalKind {

@@ -45,6 +45,9 @@ impl Authorizer {
         if has(right) {
             return Ok(());
         }
+        if let Some(bar) = self.bar((&owner.user, &teams), owner.address, right) {
+            return Err(bar);
+        }
         let (problem, remedy) = match right {
             Right::Topic(operation, topic) if has(Right::Login) => (
                 format!("lacks the `{operation}` right on topic {topic}"),
@@ -76,7 +79,7 @@ impl CopyRights for Authorizer {
             self.check_owner(owner, read, target)?;
             authorize_dead_letters(&image, to, &|need| {
                 let right = match need {
-                    Need::Login | Need::Exemption(_) => Right::Login,
+                    Need::Login => Right::Login,
                     Need::Name(name) => Right::Topic(Operation::Write, name),
                     Need::Topic(topic) => Right::Topic(Operation::Write, topic.name.as_str()),
                 };

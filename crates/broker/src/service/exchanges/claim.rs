@@ -153,6 +153,7 @@ impl Claim {
                 last = Some(&binding.source);
             }
         }
+        caller.authorize_sources(Destination::Memory(self.0.id))?;
         *checked = Arc::downgrade(&image.security);
         Ok(())
     }

@@ -13,7 +13,6 @@ use tidelog_cluster::routing::{
     Arguments, Binding, Consumer, ConsumerState, Destination, Exchange, ExchangeName, Key, QueueDeclaration,
     QueueOptions, Vhost, sns,
 };
-use tidelog_cluster::subscription::stopped_for;
 use tidelog_types::limits::MAX_PAGE_SIZE;
 use tidelog_types::{BrokerId, GroupId, Refusal, UserName};
 
@@ -129,8 +128,6 @@ pub struct BindingDescription {
     pub key: Arc<str>,
     pub arguments: Arguments,
     pub creator: Option<UserName>,
-    /// True while a deny for its creator keeps messages from it.
-    pub is_stopped: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -385,7 +382,6 @@ fn binding(caller: &Caller, image: &ClusterImage, binding: &Arc<Binding>) -> Opt
                 |own| own.shown_arguments(|id| image.live_queue(id).is_some()),
             ),
             creator: creator(image, &Key::Binding(Arc::clone(binding))),
-            is_stopped: stopped_for(image, binding).is_some_and(|user| caller.applies_rules_to(user)),
         })
 }
 

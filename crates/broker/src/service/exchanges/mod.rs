@@ -213,6 +213,7 @@ impl ExchangeService {
         rights: RightsCheck,
     ) -> Result<(), Refusal> {
         rights(caller)?;
+        caller.authorize_cut(image, &request.edit)?;
         let effect = check_edit(image, self.tenure()?.incarnation(), &request);
         match effect {
             Ok(EditEffect::NoneSince(index)) => self.spread(index).await,

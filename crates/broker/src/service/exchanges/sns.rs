@@ -124,7 +124,6 @@ impl SnsTopic {
 #[derive(Clone)]
 pub struct Outlet {
     pub topic: SnsTopic,
-    caller: Caller,
 }
 
 /// The subscriptions that take one message.
@@ -135,10 +134,8 @@ pub struct Subscribers {
 
 impl Outlet {
     pub fn subscribers(&self, message: &mut Matcher<'_>) -> Subscribers {
-        let (topic, caller) = (self.topic.clone(), &self.caller);
-        let takers = route::subscribers(&topic.image, &topic.name, message, &|need| {
-            caller.authorize_publish(need)
-        });
+        let topic = self.topic.clone();
+        let takers = route::subscribers(&topic.image, &topic.name, message);
         Subscribers { topic, takers }
     }
 }
@@ -176,7 +173,6 @@ impl ExchangeService {
         }
         Ok(Outlet {
             topic: self.sns_topic(caller, Operation::Write, name)?,
-            caller: caller.clone(),
         })
     }
 

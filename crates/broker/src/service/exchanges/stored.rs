@@ -237,7 +237,9 @@ impl ExchangeService {
         self.spread(queue.extras.declared_at).await?;
         // Another request may just have created it on a topic that was there before.
         if queue.declaration().is_some() && self.can_count(caller, queue) {
-            queues.await_ready(caller, &queue.name, MAX_CHANGE_WAIT).await?;
+            queues
+                .await_ready(&caller.without_checks(), &queue.name, MAX_CHANGE_WAIT)
+                .await?;
         }
         let messages = self.available(caller, queue).await?;
         let consumers = queues.image().routing.consumer_count(queue.id);
@@ -251,8 +253,7 @@ impl ExchangeService {
     fn can_count(&self, caller: &Caller, queue: &QueueImage) -> bool {
         let image = self.shared.queues.image();
         let mut topics = queue.topics.iter().map(|topic| image.topic(topic.id));
-        caller.may_on_group(Operation::Describe, &queue.name)
-            && topics.all(|topic| topic.is_some_and(|topic| caller.may_know(&topic.name)))
+        caller.may_on_group(Operation::Describe, &queue.name) && topics.all(|topic| topic.is_some())
     }
 
     async fn available(&self, caller: &Caller, queue: &QueueImage) -> Result<u64, Refusal> {
@@ -262,7 +263,7 @@ impl ExchangeService {
         Ok(self
             .shared
             .queues
-            .count_exactly(caller, &queue.name)
+            .count_exactly(&caller.without_checks(), &queue.name)
             .await?
             .available)
     }

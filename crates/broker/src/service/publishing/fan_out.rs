@@ -80,7 +80,7 @@ impl Publisher {
             let receivers = wave.iter().map(|one| (one.queue, one.is_raw())).collect();
             let first = self.store(caller, image, receivers, message).await?;
             let refused = wave.iter().filter_map(|one| {
-                let redrive = tidelog_cluster::subscription::redrive_queue(image, one);
+                let redrive = one.redrive_queue().filter(|id| image.live_queue(*id).is_some());
                 let refusal = first.get(&(one.queue, one.is_raw()))?;
                 Some((one.queue, refusal, redrive.map(|id| (id, one.is_raw()))))
             });

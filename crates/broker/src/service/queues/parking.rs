@@ -32,12 +32,6 @@ pub fn is_timer(queue: &QueueImage) -> bool {
     queue.holds_delays() || (settings.time_to_live.is_some() && settings.dead_letter_exchange.is_some())
 }
 
-/// Returns an exchange's own alternate exchange, or else that of its policy.
-fn alternate(image: &ClusterImage, name: &ExchangeName) -> Option<ExchangeName> {
-    let own = image.routing.exchange(name)?.alternate.clone();
-    own.or_else(|| image.routing.policy_of(name)?.alternate())
-}
-
 /// Returns the stored queues that a dead letter can reach, and the steps that this took.
 pub(super) fn reach(image: &ClusterImage, target: &DeadLetterExchange) -> (BTreeSet<QueueId>, usize) {
     let first = target.vhost.exchange(&target.exchange);
@@ -61,7 +55,7 @@ pub(super) fn reach(image: &ClusterImage, target: &DeadLetterExchange) -> (BTree
         if !visited.insert(name.clone()) {
             continue;
         }
-        open.extend(alternate(image, &name));
+        open.extend(image.routing.alternate_of(&name));
         for binding in image.routing.bindings_from(&name) {
             steps += 1;
             match &binding.destination {
@@ -100,7 +94,11 @@ pub(super) fn exchange_sources<'a>(
         }
         !before.is_empty() && {
             let first = target.vhost.exchange(&target.exchange);
-            before.contains(&first) || alternate(image, &first).is_some_and(|name| before.contains(&name))
+            before.contains(&first)
+                || image
+                    .routing
+                    .alternate_of(&first)
+                    .is_some_and(|name| before.contains(&name))
         }
     };
     let (mut known, mut steps) = (BTreeMap::new(), 0);

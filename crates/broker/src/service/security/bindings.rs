@@ -11,7 +11,7 @@ use crate::service::Caller;
 
 const MAX_WARNINGS: usize = 100;
 
-/// Returns a sentence for each binding whose creator has lost a right, or is no longer denied.
+/// Returns a sentence for each binding whose creator has lost a right.
 pub(super) async fn warnings(caller: &Caller, before: &SecurityImage, after: &ClusterImage) -> Vec<String> {
     let (mut warnings, mut others, mut pacer) = (Vec::new(), 0_usize, Pacer::start());
     for (binding, stamp) in after.routing.bindings() {
@@ -23,19 +23,10 @@ pub(super) async fn warnings(caller: &Caller, before: &SecurityImage, after: &Cl
         else {
             continue;
         };
-        let can_stop = stamp.subscriber.is_some();
-        let effect = match [before, &after.security].map(|rules| status(after, rules, binding, stamp)) {
-            [old, new] if old == new => continue,
-            [_, Status::Denied] if can_stop => {
-                "is stopped, and gets no messages. It goes on if the deny is removed, or another user binds it"
-            }
-            [Status::Denied, _] if can_stop => "gets messages again",
-            [_, Status::Denied] => "goes on, because it is older than feature level 6. Unbind it to end it",
-            [Status::Allowed, Status::Lapsed] => {
-                "goes on, although that user has lost its right. Unbind it to end it"
-            }
-            _ => continue,
-        };
+        let [old, new] = [before, &after.security].map(|rules| status(after, rules, binding, stamp));
+        if old != Status::Allowed || new == Status::Allowed {
+            continue;
+        }
         let destination = match &binding.destination {
             Destination::Queue(id) => after
                 .queues
@@ -46,7 +37,8 @@ pub(super) async fn warnings(caller: &Caller, before: &SecurityImage, after: &Cl
         };
         match destination {
             Some(to) if warnings.len() < MAX_WARNINGS => warnings.push(format!(
-                "user {user}'s binding of exchange \"{}\" to {to} with the key {:?} {effect}",
+                "user {user}'s binding of exchange \"{}\" to {to} with the key {:?} goes on, although that user \
+                 has lost its right. Unbind it if no other user reads there",
                 binding.source, binding.key
             )),
             Some(_) => others += 1,

@@ -197,9 +197,6 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
 
 /// Warns of the queues that need attention.
 async fn report_queues(admin: &Admin) {
-    for text in queues::stopped_bindings(admin).await {
-        crate::report!("tidelog: warning: {text}");
-    }
     match admin.tools().list_queues(None).await {
         Ok(all) => {
             for finding in queues::findings(admin, &all).await {

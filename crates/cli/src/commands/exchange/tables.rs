@@ -45,20 +45,12 @@ pub(super) fn exchanges(all: &[ExchangeDescription], wide: bool) -> Columns {
 pub(crate) fn bindings(all: &[ExchangeBinding], wide: bool) -> Columns {
     let mut names = vec!["EXCHANGE", "KEY", "DESTINATION", "KIND", "ARGUMENTS"];
     names.extend(wide.then_some("CREATOR"));
-    let has_stopped = all.iter().any(|one| one.is_stopped);
-    names.extend(has_stopped.then_some("STATE"));
     let mut columns = Columns::new(&names);
     for one in all {
         let mut row = vec![one.source.clone(), unless_empty(&one.key)];
         row.extend(destination(&one.destination));
         row.push(unless_empty(&arguments_text(&one.arguments)));
         row.extend(wide.then(|| or_dash(one.creator.as_ref())));
-        let state = if one.is_stopped {
-            "stopped by a deny"
-        } else {
-            "active"
-        };
-        row.extend(has_stopped.then(|| state.to_owned()));
         columns.row(row);
     }
     columns

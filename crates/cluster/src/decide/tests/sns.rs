@@ -15,7 +15,7 @@ use crate::routing::{
     Value, Vhost,
 };
 use crate::security::{self, Operation, Permission, Resource, Rule};
-use crate::subscription::{redrive_queue, stopped_for};
+use crate::subscription::{barred_source, queues_behind};
 use crate::testing::arguments;
 
 fn with_topic() -> Log {
@@ -54,7 +54,7 @@ impl Log {
     fn takers(&self, store: &str) -> Vec<QueueId> {
         let body = format!(r#"{{"store":"{store}"}}"#);
         let mut message = Matcher::new(&body, Vec::new(), 100_000);
-        let all = route::subscribers(&self.image, &named("placed"), &mut message, &|_| Ok(()));
+        let all = route::subscribers(&self.image, &named("placed"), &mut message);
         all.all.iter().map(|one| one.queue).collect()
     }
 }
@@ -108,7 +108,7 @@ fn costly_filter_pays_for_its_memory_and_takes_no_steps_of_others() {
     }
     let body = format!(r#"{{"store":[{}"north"]}}"#, r#""xaxb","#.repeat(50));
     let mut message = Matcher::new(&body, Vec::new(), 10_000);
-    let takers = route::subscribers(&log.image, &named("placed"), &mut message, &|_| Ok(()));
+    let takers = route::subscribers(&log.image, &named("placed"), &mut message);
     let all: Vec<_> = takers.all.iter().map(|one| one.queue).collect();
     assert_eq!(
         (all, takers.unfiltered),
@@ -117,7 +117,7 @@ fn costly_filter_pays_for_its_memory_and_takes_no_steps_of_others() {
 }
 
 #[test]
-fn deny_on_a_queue_stops_the_copies_to_it() {
+fn denied_reader_is_barred_from_the_queue_and_its_redrive_queue() {
     let mut log = with_topic();
     let [queue, dead] = [1, 2].map(|number| log.declare(number, false, &[]));
     let terms = Terms {
@@ -139,18 +139,19 @@ fn deny_on_a_queue_stops_the_copies_to_it() {
         edits,
     }))
     .unwrap();
-    let binding = terms.binding(named("placed"), queue);
-    for (topic, is_stopped, redrive) in [("q3", false, Some(dead)), ("q2", false, None), ("q1", true, None)] {
-        let rule = Rule::allow(&"ada".parse().unwrap(), Operation::Write, Resource::Topic(topic));
-        let deny = security::Edit::AddRule(Rule {
-            permission: Permission::Deny,
-            ..rule
-        });
-        super::security::alter(&mut log.image, 0, &[deny]).unwrap();
-        assert_eq!(stopped_for(&log.image, &binding).is_some(), is_stopped);
-        let own = log.image.routing.subscription(&named("placed"), queue).unwrap();
-        assert_eq!(redrive_queue(&log.image, own), redrive);
-    }
+    let eve: tidelog_types::UserName = "eve".parse().unwrap();
+    let barred = |image: &ClusterImage| {
+        [queue, dead].map(|id| barred_source(image, ((&eve).into(), None), Destination::Queue(id)))
+    };
+    assert_eq!(barred(&log.image), [None, None]);
+    let deny = security::Edit::AddRule(Rule {
+        permission: Permission::Deny,
+        ..Rule::allow(&eve, Operation::Read, Resource::Topic("placed"))
+    });
+    super::security::alter(&mut log.image, 0, &[deny]).unwrap();
+    assert_eq!(barred(&log.image), [Some(named("placed")), Some(named("placed"))]);
+    let behind = queues_behind(&log.image, Destination::Exchange(named("placed")));
+    assert_eq!(behind, [queue, dead].into());
 }
 
 #[test]

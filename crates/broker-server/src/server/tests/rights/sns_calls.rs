@@ -197,7 +197,7 @@ async fn sec1_sns_shows_only_what_the_caller_may_describe() {
 }
 
 #[tokio::test]
-async fn deny_stops_a_subscription_until_another_user_repeats_it() {
+async fn subscription_goes_on_while_its_creator_is_denied() {
     let site = Site::start().await;
     let form = subscribing("arn:aws:sqs:local:0:letters");
     let publish = async |text| {
@@ -209,8 +209,6 @@ async fn deny_stops_a_subscription_until_another_user_repeats_it() {
     assert_eq!(site.call(Action::Subscribe, &form).await.0, 200);
     site.allow_all_but(&[(Read, PLACED)]).await;
     assert_eq!(publish("denied").await.0, 200);
-    site.admin.post("sns", "Subscribe", &form).await;
-    publish("taken over").await;
     let first = site.admin.receive(MAIL).await;
-    assert!(first["Body"].as_str().unwrap().contains("taken over"), "{first}");
+    assert!(first["Body"].as_str().unwrap().contains("denied"), "{first}");
 }
