@@ -81,8 +81,7 @@ impl Queue {
         }
         let settings = self.image.as_ref().map(|image| &image.settings);
         let mut partitions = self.partitions.iter();
-        if let Some(task) = partitions.find_map(|(id, partition)| partition.upkeep((self, *id), settings, at))
-        {
+        if let Some(task) = partitions.find_map(|(id, partition)| partition.upkeep(*id, settings, at)) {
             return Some(task);
         }
         if let Some(id) = settings.and_then(|_| self.with_orphaned_lock(at, security)) {
@@ -132,7 +131,7 @@ impl Queue {
 
     fn task_of(&self, id: TopicIdPartition, partition: &Partition, at: Circumstances) -> Option<Task> {
         let settings = self.image.as_ref().map(|image| &image.settings);
-        let upkeep = partition.upkeep((self, id), settings, at);
+        let upkeep = partition.upkeep(id, settings, at);
         upkeep.or_else(|| self.job(id, partition, settings?, at))
     }
 
@@ -232,7 +231,7 @@ impl Partition {
 
     fn upkeep(
         &self,
-        (queue, id): (&Queue, TopicIdPartition),
+        id: TopicIdPartition,
         settings: Option<&QueueSettings>,
         at: Circumstances,
     ) -> Option<Task> {
@@ -247,14 +246,7 @@ impl Partition {
             return Some(Task::Clean(id));
         }
         let (settings, index) = (settings?, self.list.index());
-        let staying = || {
-            if queue.may_have_expired() {
-                &index.dead
-            } else {
-                &index.unsent
-            }
-        };
-        if self.is_closed && self.list.entries().len() > staying().len() {
+        if self.is_closed && self.list.entries().len() > index.unsent.len() {
             return Some(Task::Clear(id));
         }
         let is_outdated = |own: TimeRule| own.is_outdated(settings, at.metadata_index);

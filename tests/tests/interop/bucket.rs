@@ -137,7 +137,8 @@ async fn failing_store_shows_in_health_while_producers_go_on() -> Result<()> {
     for ((fault, cause), first) in faults.into_iter().zip((0..).step_by(10)) {
         proxy.inject(fault);
         send(&client, ORDERS, first..first + 10).await?;
-        assert_eq!(wait_finding(&cluster, cause).await?, Some(0), "{fault:?}");
+        let code = if matches!(fault, StoreFault::Full) { 5 } else { 0 };
+        assert_eq!(wait_finding(&cluster, cause).await?, Some(code), "{fault:?}");
     }
     refused(
         &attempt(&cluster, "bucket check")?,

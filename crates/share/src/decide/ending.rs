@@ -55,13 +55,26 @@ impl Builder<'_> {
             && !partition.has_void_entries()
     }
 
-    /// Drops some of the records that are neither to be sent nor to be kept.
+    /// Drops some of the records that are not dead, and some kept letters. No user has chosen an
+    /// expiry, so such a queue sends those letters until they arrive.
     pub(super) fn clear(&mut self, id: TopicIdPartition) {
-        let all = self.context.queue.partitions[&id].list.within(Span::ALL);
-        let drops_kept = !self.context.queue.may_have_expired();
-        let goes = |state: &State| state.dead.is_none() || (drops_kept && state.duty == Duty::Keep);
-        for (span, state) in all.filter(|(_, state)| goes(state)).take(STEP_ENTRIES) {
-            self.finish(id, span, state, Exit::Drop(DropReason::QueueDeleted));
+        let queue = self.context.queue;
+        let all = queue.partitions[&id].list.within(Span::ALL);
+        let open = all.filter(|(_, state)| state.dead.is_none() || state.duty == Duty::Keep);
+        for (span, state) in open.take(STEP_ENTRIES) {
+            if state.dead.is_some() && queue.may_have_expired() {
+                let duty = Duty::Deliver;
+                self.list(id).set(
+                    span,
+                    Some(State {
+                        duty,
+                        ..state.clone()
+                    }),
+                );
+                self.note_partition(id, PartitionNote::Died(span));
+            } else {
+                self.finish(id, span, state, Exit::Drop(DropReason::QueueDeleted));
+            }
         }
     }
 }
