@@ -8,7 +8,7 @@
 //!   ring
 //! - `provider`: the fetching of one provider's keys; `providers`: all of a broker's providers
 //! - `documents`: a provider's two documents, and their copy on disk; `http`: the requests
-//! - `risks`: settings that would let in too much; `texts`: a setting with several values
+//! - `faults`, `risks`: settings that let in too much; `texts`: a setting with several values
 //! - `code_flow`: the console's login; `device_flow`: the command line's; `application`: their
 //!   requests
 
@@ -17,6 +17,7 @@ mod code_flow;
 mod device_flow;
 mod documents;
 mod error;
+mod faults;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzz;
 mod http;

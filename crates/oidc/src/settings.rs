@@ -170,7 +170,9 @@ impl Settings {
                 "console_parameters must not have {name}, which the console sets"
             ));
         }
-        if let Some(fault) = crate::risks::faults(self).first() {
+        if let Some(fault) =
+            crate::faults::faults(&self.issuer, &self.required_claims, &self.user_claim).first()
+        {
             return Err(fault.to_string());
         }
         self.url(&self.discovery())?;

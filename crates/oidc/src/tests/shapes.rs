@@ -3,7 +3,7 @@
 use futures::FutureExt as _;
 
 use super::*;
-use crate::risks::{faults, names_by_application};
+use crate::risks::names_by_application;
 use crate::token::Claims;
 
 fn with(keys: Value) -> Settings {
@@ -153,7 +153,7 @@ fn public_issuer_is_refused_until_a_claim_is_required() {
         .map(count),
         [1, 1, 1, 0]
     );
-    assert_eq!(faults(&settings()), []);
+    Settings::validate(&[settings()]).unwrap();
 }
 
 #[test]
@@ -184,7 +184,8 @@ fn pairwise_subjects_are_a_risk_with_several_applications() {
 
 #[test]
 fn fallback_behind_a_claim_of_a_scope_is_refused() {
-    let count = |claims: Value| faults(&with(json!({ "user_claim": claims }))).len();
+    let count =
+        |claims: Value| usize::from(Settings::validate(&[with(json!({ "user_claim": claims }))]).is_err());
     let all = [json!(["email", "sub"]), json!(["uid", "sub"]), json!("email")];
     assert_eq!(all.map(count), [1, 0, 0]);
 }

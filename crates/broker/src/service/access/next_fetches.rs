@@ -21,13 +21,13 @@ const MAX_RESTING: usize = 100_000;
 const PAUSE: Duration = Duration::from_mins(5);
 
 /// The positions that paused readers had when their connections closed.
-type Resting = Mutex<BTreeMap<(TopicId, PartitionIndex, Reader), (StalePosition, Instant)>>;
+type ClosedPositions = Mutex<BTreeMap<(TopicId, PartitionIndex, Reader), (StalePosition, Instant)>>;
 
 /// The positions of a broker's connections.
 #[derive(Debug, Default)]
 pub(in crate::service) struct Connections {
     open: Mutex<Vec<Weak<NextFetches>>>,
-    resting: Arc<Resting>,
+    resting: Arc<ClosedPositions>,
 }
 
 impl Connections {
@@ -74,7 +74,7 @@ impl Connections {
 pub struct NextFetches {
     pub(in crate::service) opened: Instant,
     positions: Mutex<Positions>,
-    resting: Arc<Resting>,
+    resting: Arc<ClosedPositions>,
 }
 
 #[derive(Debug, Default)]
