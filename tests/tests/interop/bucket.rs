@@ -128,17 +128,22 @@ async fn failing_store_shows_in_health_while_producers_go_on() -> Result<()> {
     let client = connect(&cluster).await?;
     create_evicting(&client, ORDERS).await?;
     wait_point(&cluster)?;
+    proxy.inject(StoreFault::Full);
+    send(&client, ORDERS, 0..10).await?;
+    assert_eq!(wait_finding(&cluster, "enlarge the store").await?, Some(5));
+    // A broker remembers a failure for a while, so the other faults begin with a new process.
+    cluster.broker(1).stop().await?;
+    proxy.heal();
+    cluster = cluster.started().await?;
     let faults = [
-        (StoreFault::Full, "507"),
         (StoreFault::Forbidden, "AccessDenied"),
         (StoreFault::Unavailable, "503"),
         (StoreFault::Down, "connection"),
     ];
-    for ((fault, cause), first) in faults.into_iter().zip((0..).step_by(10)) {
+    for ((fault, cause), first) in faults.into_iter().zip((10..).step_by(10)) {
         proxy.inject(fault);
         send(&client, ORDERS, first..first + 10).await?;
-        let code = if matches!(fault, StoreFault::Full) { 5 } else { 0 };
-        assert_eq!(wait_finding(&cluster, cause).await?, Some(code), "{fault:?}");
+        assert_eq!(wait_finding(&cluster, cause).await?, Some(0), "{fault:?}");
     }
     refused(
         &attempt(&cluster, "bucket check")?,
