@@ -91,7 +91,7 @@ fn constants<'a>(nodes: &'a [Node], id: NodeId, property: Option<&str>) -> Optio
 }
 
 /// Returns a subschema, and the first of those that it includes by `$ref` and `allOf`.
-fn parts(nodes: &[Node], id: NodeId) -> impl Iterator<Item = &Node> {
+pub(super) fn parts(nodes: &[Node], id: NodeId) -> impl Iterator<Item = &Node> {
     let mut open = vec![id];
     let all = std::iter::from_fn(move || {
         let node = &nodes[open.pop()?];

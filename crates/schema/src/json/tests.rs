@@ -395,3 +395,23 @@ fn reference_to_the_own_file_becomes_local() {
         assert!(check(&schema, b"[[]]").is_ok() && check(&schema, b"[[1]]").is_err());
     }
 }
+
+#[test]
+fn finding_names_the_alternative_that_has_changed() {
+    let event = |kind: &str, required: &[&str]| {
+        let properties = json!({"kind": {"const": kind}, "note": {"type": "string"}});
+        json!({"type": "object", "properties": properties, "required": required})
+    };
+    for choice in ["oneOf", "anyOf"] {
+        let [old, new] = [&["kind"][..], &["kind", "note"]].map(|required| {
+            let definitions = json!({"a": event("placed", &["kind"]), "b": event("paid", required)});
+            let inline = json!({choice: [event("placed", &["kind"]), event("paid", required)]});
+            let named = json!({choice: [{"$ref": "#/$defs/a"}, {"$ref": "#/$defs/b"}], "$defs": definitions});
+            [load(&inline), load(&named)]
+        });
+        for (old, new) in old.iter().zip(&new) {
+            let finding = backward(old, new);
+            assert!(finding.contains("note") && !finding.contains("kind"), "{finding}");
+        }
+    }
+}

@@ -8,6 +8,7 @@ use prost_reflect::{DynamicMessage, MessageDescriptor};
 use serde_path_to_error::{Path, Segment, Track};
 use tidelog_types::Printable;
 
+use super::floats::Floats;
 use super::model::{MessageId, Model};
 use super::walk::check;
 use crate::error::Mismatch;
@@ -27,7 +28,7 @@ pub(crate) fn to_json(
     check(model, id, payload, steps)?;
     let message = DynamicMessage::decode(model.messages[id].descriptor.clone(), payload).map_err(cause)?;
     let mut json = BoundedBuffer(Vec::new(), max_bytes);
-    serde_json::to_writer(&mut json, &message).map_err(|error| {
+    serde_json::to_writer(&mut json, &Floats(&message)).map_err(|error| {
         if error.is_io() {
             Mismatch::too_large()
         } else {

@@ -14,6 +14,7 @@ mod compare;
 mod compile;
 mod convert;
 mod essence;
+mod floats;
 mod model;
 mod print;
 #[cfg(test)]

@@ -281,3 +281,13 @@ fn essence_ignores_the_order_of_enum_values_and_maps() {
         essence("message B {} message A {}")
     );
 }
+
+#[test]
+fn wrapped_float_that_is_not_finite_is_text() {
+    let schema = load(&proto3(
+        r#"import "google/protobuf/wrappers.proto";
+        message M { repeated google.protobuf.DoubleValue a = 1; google.protobuf.FloatValue b = 2; }"#,
+    ));
+    let json = r#"{"a":["Infinity","NaN",0.1],"b":"-Infinity"}"#;
+    assert_eq!(round_trip(&schema, json).as_deref(), Ok(json));
+}

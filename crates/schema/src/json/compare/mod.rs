@@ -189,7 +189,14 @@ impl<'a> Coverage<'a> {
                 }
             }
             (Shape::Any(members) | Shape::One(_, members), _) if !members.is_empty() => {
-                match members.iter().find(|member| member.describe(own) == other_kind) {
+                let alike = members
+                    .iter()
+                    .rev()
+                    .filter(|member| member.describe(own) == other_kind);
+                let namesake =
+                    (members.iter().rev()).max_by_key(|member| member.likeness(own, writer, other));
+                let namesake = namesake.filter(|member| member.likeness(own, writer, other) > 0);
+                match namesake.or_else(|| alike.max_by_key(|member| member.likeness(own, writer, other))) {
                     Some(member) => self.covers(member, writer),
                     None => {
                         let remedy = self

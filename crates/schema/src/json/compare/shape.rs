@@ -1,6 +1,12 @@
 //! A subschema taken apart into the pieces that are compared one by one.
 
+use std::collections::BTreeMap;
+
+use crate::json::choices::parts;
 use crate::json::model::{ANYTHING, Model, NOTHING, NodeId, ValueType};
+
+/// Maximum number of properties, and of constants, by which two shapes are found alike.
+const MAX_COMPARED: usize = 64;
 
 #[derive(Debug, Clone)]
 pub(super) enum Shape {
@@ -60,6 +66,42 @@ impl Shape {
             }
             _ => 1,
         }
+    }
+
+    /// Scores how likely another shape is an earlier version of this object: by the names of their
+    /// properties, and above all by the constants that tag them.
+    pub(super) fn likeness(&self, model: &Model, other: &Self, others: &Model) -> i64 {
+        let (own, other) = (self.properties(model), other.properties(others));
+        let scores = own.iter().filter_map(|(name, id)| {
+            let tags = (
+                &model.nodes[**id].values,
+                &others.nodes[**other.get(name)?].values,
+            );
+            Some(match tags {
+                (Some(own), Some(other))
+                    if own
+                        .iter()
+                        .take(MAX_COMPARED)
+                        .any(|one| other.binary_search(one).is_ok()) =>
+                {
+                    1000
+                }
+                (Some(_), Some(_)) => -1000,
+                _ => 1,
+            })
+        });
+        scores.sum()
+    }
+
+    fn properties<'a>(&self, model: &'a Model) -> BTreeMap<&'a String, &'a NodeId> {
+        let (Self::Node(id) | Self::Typed(id, _)) = self else {
+            return BTreeMap::new();
+        };
+        let objects = parts(&model.nodes, *id).filter_map(|node| node.object.as_ref());
+        objects
+            .flat_map(|rules| &rules.properties)
+            .take(MAX_COMPARED)
+            .collect()
     }
 
     /// Describes the shape for a message.
