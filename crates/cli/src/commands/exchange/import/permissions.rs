@@ -141,12 +141,18 @@ impl Grant<'_> {
                     continue;
                 }
             }
-            let step = Step::new(
-                subject.clone(),
-                "add",
-                detail,
-                Work::Rules(self.rules(&full, &topics)),
-            );
+            let mut rules = self.rules(&full, &topics);
+            let readable = Access::Read.patterns(self.permission);
+            if self.access == Access::Configure && !may_widen && !local.is_within(&readable) {
+                rules.retain(|rule| rule.operation != AclOperation::Delete);
+                let text =
+                    format!("a rule to delete {detail} also allows purging, for which RabbitMQ demands read");
+                plan.omit(
+                    subject.clone(),
+                    format!("{text}; pass --widen-rights, or {BY_HAND}"),
+                );
+            }
+            let step = Step::new(subject.clone(), "add", detail, Work::Rules(rules));
             plan.push(step.after(Subject::global("user", &self.permission.user)));
         }
         if let Some(shortfall) = self.shortfall() {

@@ -414,3 +414,16 @@ fn import_leads_no_user_or_letter_into_another_vhost() {
             .contains("get the vhost root")
     );
 }
+
+#[test]
+fn user_that_may_not_read_a_queue_cannot_purge_it() {
+    let deletes = |read, may_widen| {
+        let plan = plan_with(&permitting("shop", [".*", "", read]), None, may_widen);
+        let may_delete = rules(&plan).iter().any(|rule| rule.starts_with("delete"));
+        (may_delete, reasons(&plan).contains("purging"))
+    };
+    assert_eq!(
+        [deletes("", false), deletes("", true), deletes(".*", false)],
+        [(false, true), (true, false), (true, false)]
+    );
+}
