@@ -125,9 +125,8 @@ class Driver:
         return divide(values, step.policy == "layered") if step.policy else (values, {})
 
     async def govern(self, step: steps.Govern) -> None:
-        spec = self.queues[step.queue] = replace(
-            self.queues[step.queue], **asdict(step)
-        )
+        new = {k: v for k, v in asdict(step).items() if v or k != "message_ttl"}
+        spec = self.queues[step.queue] = replace(self.queues[step.queue], **new)
         await self.policies.set(self.prefix + step.queue, (await self.values(spec))[1])
 
     async def declare(self, step: steps.Declare) -> None:

@@ -150,6 +150,8 @@ class Generator:
         length = self.pick(None, 1, 3, 10, 50)
         if self.coin(0.3):
             return steps.Govern(name, length)
+        if self.coin(0.3) and self.queues[name].message_ttl in (None, LONG_MS):
+            return steps.Govern(name, message_ttl=SHORT_MS)
         return steps.Govern(name, length, self.pick("", "dead"), self.pick(*self.names))
 
     def bind(self, name: str) -> Step:

@@ -173,10 +173,6 @@ INTENDED = [
         "[management API](rabbitmq-api.md) has its own list."
     ),
     Entry(
-        "A policy's TTL also applies to the messages that already wait. RabbitMQ gives it "
-        "only to later ones."
-    ),
-    Entry(
         "Dead letters that wait stay when a policy takes their exchange or strategy away. "
         "RabbitMQ drops them."
     ),
@@ -273,11 +269,6 @@ INTENDED = [
     Entry(
         "Each bound queue stores its own copy. For thousands of readers, use one topic "
         "with [filtered queues](queues.md), which AMQP consumers can use by name."
-    ),
-    Entry(
-        "If a message's headers exceed the consumer's `frame_max`, its delivery lacks "
-        "the largest ones, and `tidelog.omitted-headers` counts them. The record keeps "
-        "all. RabbitMQ sends an oversized frame, at which strict clients disconnect."
     ),
     Entry(
         "A dead letter has no `expiration`. RabbitMQ keeps it in a letter that goes to a "

@@ -67,6 +67,8 @@ class Govern:
     max_length: int | None = None
     dead_letter_exchange: str | None = None
     dead_letter_routing_key: str | None = None
+    # The time to live stays as it is if none is given.
+    message_ttl: int | None = None
 
 
 @dataclass(frozen=True)
