@@ -81,6 +81,9 @@ impl AppendTimes {
     /// Returns the time at which one of the records was appended. Its timestamp only chooses within
     /// the bounds. One that lies outside says nothing, so the record gets the latest possible time.
     pub fn of_record(self, timestamp_ms: i64, now_ms: i64) -> i64 {
+        if crate::mutant::is_on(crate::Mutant::AgeByTimestamp) {
+            return timestamp_ms;
+        }
         let latest_ms = self.until_ms.map_or(now_ms, |until_ms| until_ms.min(now_ms));
         let earliest_ms = self.since_ms.unwrap_or(0).min(latest_ms);
         if timestamp_ms < (earliest_ms - Self::SLACK_MS).max(0) {

@@ -221,6 +221,8 @@ pub enum Mutant {
     ForgetToWake,
     /// Q12: retention uses a queue's answer from before a redrive.
     KeepOldHold,
+    /// Q6: a queue's delay and time to live count from a producer's clock.
+    AgeByTimestamp,
     /// R13, P41: a move ends before its new replicas are in sync.
     EndMoveEarly,
     /// R14, P40: a broker keeps a replica that a move has taken from it.

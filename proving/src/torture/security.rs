@@ -9,6 +9,7 @@ use anyhow::{Context, Error, Result, anyhow, ensure};
 use rand::RngExt;
 use rand::rngs::StdRng;
 use serde_json::json;
+use tidelog_client::admin::{Destination, ExchangeBinding};
 use tidelog_client::{Admin, Client};
 use tidelog_tests::cluster::{Cluster, http_get_with};
 use tidelog_tests::issuer::{Condition, Issuer, VARIABLE};
@@ -22,6 +23,7 @@ use tidelog_types::{AclOperation, BrokerId};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
+use super::amqp::relay;
 use super::guests::Guests;
 use super::librdkafka::Librdkafka;
 use super::steps::{Counts, PACE};
@@ -30,6 +32,8 @@ use super::{BROKERS, Clients};
 /// The user of the load. librdkafka shows its password. Tidelog's client shows its certificate, or
 /// in a secure run the tokens of a provider's user in [`TEAM`].
 const USER: &str = "load";
+/// A user who binds a queue of the load, and does not read it.
+const COLLEAGUE: &str = "colleague";
 const TEAM: &str = "team:load";
 const TOKEN_LIFETIME: Duration = Duration::from_secs(10);
 /// Time between two changes of the provider's key, and the length of an outage between them.
@@ -210,6 +214,15 @@ impl Churn {
             .tasks
             .spawn(swap_rules(operator.admin(), churn.counts.clone(), stop.clone()));
         churn.tasks.spawn(guests.run(stop.clone()));
+        secure::cert(cluster, &["--user", COLLEAGUE])?;
+        secure::create_user(
+            cluster,
+            COLLEAGUE,
+            &[("all", "topic:amqp-*"), ("all", "group:amqp-*")],
+        )?;
+        let colleague = secure::client(cluster, COLLEAGUE).connect().await?.admin();
+        let locking = lock_out(operator.admin(), colleague, churn.counts.clone(), stop.clone());
+        churn.tasks.spawn(locking);
         churn
             .tasks
             .spawn(rotate_keys(issuer.clone(), churn.counts.clone(), stop.clone()));
@@ -254,6 +267,24 @@ async fn swap_rules(admin: Admin, counts: Counts, stop: CancellationToken) -> Re
         insist("removing rules", || admin.tools().remove_acls(old.clone())).await?;
         (old, new) = (new, old);
         counts.add("rules of the load");
+    }
+    Ok(())
+}
+
+/// Keeps locking out the user who has last made a binding of the load. Its queue must lose nothing.
+async fn lock_out(admin: Admin, colleague: Admin, counts: Counts, stop: CancellationToken) -> Result<()> {
+    let exchange = format!("topic:{}", relay::DELAYED).parse()?;
+    let deny = vec![AclRule::deny(COLLEAGUE, AclOperation::Read, exchange)];
+    let binding = ExchangeBinding::new(relay::DELAYED, Destination::Queue(relay::QUEUE.to_owned()), "");
+    let pause = || stop.run_until_cancelled(tokio::time::sleep(PACE));
+    while pause().await.is_some() {
+        // Faults make this fail, and the next one follows soon.
+        if colleague.exchanges("/").bind(&binding).await.is_ok() {
+            insist("adding a deny", || admin.tools().add_acls(deny.clone())).await?;
+            pause().await;
+            counts.add("denies of a binding's creator");
+        }
+        insist("removing a deny", || admin.tools().remove_acls(deny.clone())).await?;
     }
     Ok(())
 }

@@ -94,6 +94,9 @@ impl Workers {
         })));
         let queue = NewQueue::new(QUEUE, [TOPIC])
             .config("share.delivery.count.limit", DELIVERY_LIMIT.to_string())
+            // By the producers' wrong clocks, records would expire at once, or wait for days.
+            .config("share.message.ttl.ms", "86400000")
+            .config("share.delay.ms", "1")
             .dead_letters(DEAD_LETTERS);
         client
             .admin()
@@ -265,6 +268,7 @@ impl Shared {
                 let value = value.with_context(|| format!("a dead letter lacks {name}"))?;
                 anyhow::Ok(std::str::from_utf8(value)?.parse::<u64>()?)
             };
+            ensure!(number("__dlq.errors.delivery.count")? > 0, "a record has expired");
             let partition = number("__dlq.errors.partition")? as u32;
             self.note(QueueEvent::DeadLetterRead(
                 self.place(partition, number("__dlq.errors.offset")?),

@@ -20,8 +20,8 @@ use tokio::time::{Instant, sleep};
 
 use super::{Load, PACE, tolerate};
 
-const DELAYED: &str = "amqp-later";
-const QUEUE: &str = "amqp-relay";
+pub(in crate::torture) const DELAYED: &str = "amqp-later";
+pub(in crate::torture) const QUEUE: &str = "amqp-relay";
 const ONWARD: &str = "amqp-onward";
 const STREAM: &str = "amqp-stream";
 const BURST: u64 = 10;

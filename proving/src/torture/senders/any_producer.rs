@@ -16,6 +16,10 @@ use super::DELIVERY_TIMEOUT;
 use crate::torture::librdkafka::{ProcessInput, ProcessOutput, numbers};
 use crate::torture::{Clients, Kind, TOPIC};
 
+const DAY_MS: i64 = 24 * 60 * 60 * 1000;
+/// The errors of a producer's clock, which take turns. The last one leads to a time before 1970.
+const CLOCK_ERRORS_MS: [i64; 4] = [0, -2 * DAY_MS, 2 * DAY_MS, -40_000 * DAY_MS];
+
 /// The outcome of a send.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum SendOutcome {
@@ -85,7 +89,9 @@ impl AnyProducer {
     ) -> Result<BoxFuture<'static, SendOutcome>, SendOutcome> {
         match self {
             Self::Tidelog(producer) => {
-                let record = Record::to(TOPIC).partition(partition).value(value);
+                let mut record = Record::to(TOPIC).partition(partition).value(value);
+                let error_ms = CLOCK_ERRORS_MS[number as usize / 100 % CLOCK_ERRORS_MS.len()];
+                record.timestamp_ms = Some(jiff::Timestamp::now().as_millisecond() + error_ms);
                 let delivery = producer.enqueue(record).await?;
                 let outcome = delivery.map(|delivered| match delivered {
                     Ok(delivered) => SendOutcome::Acknowledged(delivered.offset),

@@ -10,13 +10,23 @@ use tidelog_share::dispatch::Coverage;
 use tidelog_share::labels::hash;
 use tidelog_share::limits::REPLICATION_WAIT;
 use tidelog_share::scan::{self, LeaderLog, Plan, Runs, Scan, ScanResult, ScanStart};
-use tidelog_types::{ErrorCode, LeaderEpoch, Offset, Refusal, TopicIdPartition};
+use tidelog_types::{AppendTimes, ErrorCode, LeaderEpoch, Offset, Refusal, TopicIdPartition};
 
 use super::calls::{CALL_TIMEOUT, ParkedCall, Wait};
 use crate::broker::Process;
 use crate::config::queues::{dead_letter_partition, envelope};
 use crate::context::{Context, START_MS};
 use crate::message::{Address, QueueAnswer, QueueCall, QueueRead, QueueRecord};
+
+/// Returns the time from which a record ages. Two of three producers' clocks are an hour off.
+fn birth_ms(offset: Offset, appended_ms: i64) -> i64 {
+    let error_ms = (offset.0 % 3).cast_signed() * 3_600_000 - 3_600_000;
+    let known = AppendTimes {
+        since_ms: Some(appended_ms),
+        until_ms: Some(appended_ms),
+    };
+    known.of_record(appended_ms + error_ms, appended_ms)
+}
 
 impl Process {
     pub(super) fn serve_queue(
@@ -216,7 +226,8 @@ impl Process {
                 };
                 for batch in batches {
                     for record in batch.entry.records().filter(|record| record.offset >= from) {
-                        let at = (record.offset, START_MS + batch.info.max_timestamp_ms, 0);
+                        let appended_ms = START_MS + batch.info.max_timestamp_ms;
+                        let at = (record.offset, birth_ms(record.offset, appended_ms), 0);
                         let (key, headers) = envelope(labels, record.offset);
                         let key = key.as_ref().map(<[u8; 8]>::as_slice);
                         let headers = headers.iter().map(|(name, value)| (*name, Some(*value)));
