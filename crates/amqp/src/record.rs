@@ -18,6 +18,8 @@ use crate::properties::Properties;
 use crate::table::{Table, Value};
 
 pub const PROPERTIES_HEADER: &str = "amqp.properties";
+/// Has the properties instead if a client of another protocol has written them with a `user-id`.
+pub const UNVERIFIED_HEADER: &str = "amqp.unverified";
 /// It is left out for the default exchange.
 pub const EXCHANGE_HEADER: &str = "amqp.exchange";
 /// Carries a record's key that is too long for a routing key, or is not UTF-8.
@@ -97,7 +99,8 @@ impl Record {
     }
 
     /// Returns the message that a consumer of `queue` gets. Any record has one.
-    pub fn into_message(self, queue: &str) -> Message {
+    pub fn into_message(mut self, queue: &str) -> Message {
+        self.drop_unverified_user();
         let name_in = |header: &str| self.find(header).and_then(|(_, value)| as_name(value));
         let key = self.key.as_deref().and_then(as_name);
         let odd_key = self.key.as_deref().filter(|_| key.is_none());
@@ -137,6 +140,26 @@ impl Record {
                 properties,
                 body: self.value.unwrap_or_default(),
             },
+        }
+    }
+
+    fn drop_unverified_user(&mut self) {
+        for (name, value) in self
+            .headers
+            .iter_mut()
+            .filter(|(name, _)| name == UNVERIFIED_HEADER)
+        {
+            if let Some(properties) = value.as_deref().and_then(Properties::parse) {
+                let user_id = None;
+                *value = Some(
+                    Properties {
+                        user_id,
+                        ..properties
+                    }
+                    .encode(),
+                );
+                PROPERTIES_HEADER.clone_into(name);
+            }
         }
     }
 

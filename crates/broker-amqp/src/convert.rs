@@ -100,6 +100,10 @@ mod tests {
         assert_eq!(record::PRIORITY_HEADER, tidelog_share::labels::PRIORITY_HEADER);
         assert_eq!(record::EXPIRES_AT_HEADER, tidelog_share::scan::EXPIRES_AT_HEADER);
         assert_eq!(
+            record::UNVERIFIED_HEADER,
+            tidelog_broker::service::publishing::UNVERIFIED_HEADER
+        );
+        assert_eq!(
             record::TRAIL_HEADER,
             tidelog_broker::service::publishing::TRAIL_HEADER
         );

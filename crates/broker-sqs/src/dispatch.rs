@@ -3,17 +3,30 @@
 use tidelog_broker::service::access::Operation;
 use tidelog_broker::service::log::FetchPermit;
 use tidelog_sqs::request::{Entry, QueueAction};
-use tidelog_sqs::{Error, Request, Response};
+use tidelog_sqs::{Error, Request, Response, names};
 
 use crate::call::Call;
 use crate::errors::join;
-use crate::{moves, queues, receipts, receive, send};
+use crate::{accounts, moves, queues, receipts, receive, send};
 
 /// Returns the result, and the permit for the memory of its messages.
 pub(crate) async fn serve(call: &Call<'_>, request: Request) -> Result<(Response, FetchPermit), Error> {
     let mut permit = FetchPermit::default();
     let response = match request {
-        Request::OnQueue(queue, action) => on_queue(call, &queue, action, &mut permit).await?,
+        Request::OnQueue(queue, account, action) => {
+            let unclaimed = accounts::check(call, &queue, account)?;
+            let moves_messages = matches!(
+                action,
+                QueueAction::SendMessage(_)
+                    | QueueAction::SendMessageBatch(_)
+                    | QueueAction::ReceiveMessage(_)
+            );
+            let response = on_queue(call, &queue, action, &mut permit).await?;
+            if let Some(claim) = unclaimed.filter(|_| moves_messages) {
+                claim.store(call).await;
+            }
+            response
+        }
         Request::CreateQueue {
             queue,
             attributes,
@@ -22,9 +35,11 @@ pub(crate) async fn serve(call: &Call<'_>, request: Request) -> Result<(Response
             queues::create(call, &queue, &attributes, tags).await?;
             Response::QueueUrl(call.url(&queue))
         }
-        Request::GetQueueUrl(queue) => {
+        Request::GetQueueUrl(queue, account) => {
             call.find(Operation::Describe, &queue)?;
-            Response::QueueUrl(call.url(&queue))
+            accounts::check(call, &queue, account.clone())?;
+            let account = account.as_deref().unwrap_or(names::ACCOUNT);
+            Response::QueueUrl(names::url_in(&call.endpoint, account, &queue))
         }
         Request::ListQueues { prefix, page } => {
             queues::list(call, &page, &|queue| queue.name.as_str().starts_with(&prefix))?

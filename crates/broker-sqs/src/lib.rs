@@ -13,6 +13,7 @@
 //! - `identity`: a message's id and sequence number
 //! - `errors`: between refusals and SQS's errors
 
+mod accounts;
 mod attributes;
 mod call;
 mod dispatch;

@@ -39,7 +39,13 @@ pub(crate) fn scoped_id(group: Option<&str>, deduplication_id: String) -> String
 }
 
 /// Returns a message's record. `own` are headers that follow from the queue's attributes.
-pub(crate) fn record_of(mut message: NewMessage, own: Vec<(&str, String)>) -> Result<QueueRecord, Error> {
+pub(crate) fn record_of(message: NewMessage, own: Vec<(&str, String)>) -> Result<QueueRecord, Error> {
+    let mut record = as_sent(message, own)?;
+    record.disown();
+    Ok(record)
+}
+
+fn as_sent(mut message: NewMessage, own: Vec<(&str, String)>) -> Result<QueueRecord, Error> {
     let is_reserved = |name: &&String| {
         name.starts_with(DEAD_LETTER_PREFIX)
             || [TYPES, DELIVER_AT_HEADER].contains(&name.as_str())

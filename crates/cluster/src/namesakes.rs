@@ -9,7 +9,7 @@ use tidelog_types::{TopicId, TopicName};
 use crate::change::Change;
 use crate::image::ClusterImage;
 use crate::level::SEVENTH;
-use crate::own_topic::SQS_NOTE;
+use crate::queue::extras::SQS_NOTE;
 use crate::queue::{MAX_QUEUE_TOPICS, QueueImage, QueueTopic};
 
 fn follows_names(image: &ClusterImage, queue: &QueueImage) -> bool {

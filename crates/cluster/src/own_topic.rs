@@ -2,11 +2,13 @@
 
 use std::sync::Arc;
 
-use tidelog_types::{GroupId, TopicName, queue_partition};
+use tidelog_types::{GroupId, QueueId, TopicId, TopicName, queue_partition};
 
 use crate::command::CreateTopic;
 use crate::image::{ClusterImage, TopicImage};
+use crate::level::SEVENTH;
 use crate::queue::QueueImage;
+use crate::queue::extras::SQS_NOTE;
 
 /// Gives a topic of one partition the replicas of the queue's state, so that a record and its lock
 /// share writes and syncs. Changes nothing if that would use a broker in trouble, or if some broker
@@ -43,19 +45,36 @@ pub fn unshared<'a>(image: &'a ClusterImage, queue: &QueueImage) -> Option<&'a A
 /// Returns the topic that is purged by any deletion of this queue. Restorable topics of
 /// short-lived queues would soon fill the limit of topics.
 pub fn temporary<'a>(image: &'a ClusterImage, queue: &QueueImage) -> Option<&'a Arc<TopicImage>> {
-    if queue.holds_delays() || queue.declaration_in_force()?.is_temporary() {
+    let has_group = image.feature_level >= SEVENTH && queue.extras.notes.contains_key(GROUP_NOTE);
+    if queue.holds_delays() || (!has_group && queue.declaration_in_force()?.is_temporary()) {
         unshared(image, queue)
     } else {
         None
     }
 }
 
+/// A note of a queue whose topic a consumer group has read. That topic outlasts the queue.
+pub const GROUP_NOTE: &str = "read-by-a-group";
+
+/// Returns the queue that needs [`GROUP_NOTE`] once a group reads this topic.
+pub fn endangering(image: &ClusterImage, topic: TopicId) -> Option<QueueId> {
+    let queue = (image.queues_of(topic).next()).filter(|queue| !queue.holds_delays())?;
+    let goes = temporary(image, queue).is_some_and(|own| own.id == topic);
+    (goes && image.feature_level >= SEVENTH).then_some(queue.id)
+}
+
+/// True if a topic has the retention that it got with its declared queue.
+pub fn has_declared_retention(image: &ClusterImage, topic: &TopicImage) -> bool {
+    let is_own = |queue: &Arc<QueueImage>| {
+        queue.extras.own_topic == Some(topic.id) && queue.declaration().is_some() && !queue.is_stream()
+    };
+    topic.configs.kept_ms() == Some(DECLARED_RETENTION_MS) && image.queues_of(topic.id).any(is_own)
+}
+
 /// The default of `amqp.retention_ms`.
 pub const DECLARED_RETENTION_MS: i64 = 24 * 60 * 60 * 1000;
 /// The default `MessageRetentionPeriod` of SQS.
 const SQS_RETENTION_MS: i64 = 4 * DECLARED_RETENTION_MS;
-/// A note of every queue that SQS's CreateQueue has made.
-pub(crate) const SQS_NOTE: &str = "sqs.CreatedTimestamp";
 
 /// True if a topic was created with its queue, and no user has asked it to keep finished messages.
 pub fn keeps_by_default(image: &ClusterImage, topic: &TopicImage) -> bool {

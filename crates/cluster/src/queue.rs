@@ -2,7 +2,7 @@
 
 pub mod changes;
 pub mod configs;
-mod extras;
+pub(crate) mod extras;
 pub mod filter;
 
 use std::collections::BTreeMap;

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use tidelog_filter::{Attribute, Matcher};
 use tidelog_types::setting::queue::MAX_TIME_TO_LIVE;
-use tidelog_types::{ErrorCode, PartitionIndex, QueueId, Refusal};
+use tidelog_types::{ErrorCode, PartitionIndex, QueueId, Refusal, UserName};
 
 use crate::image::{ClusterImage, TopicImage};
 use crate::queue::QueueImage;
@@ -20,6 +20,7 @@ use crate::routing::{
     Arguments, Binding, DeadLetterExchange, Destination, Exchange, ExchangeKind, ExchangeName, HASH_STEPS,
     MAX_NAME_BYTES, MemoryQueueId, Table, Value, Vhost, fnv, header_steps, pattern_steps, sns, topic_of,
 };
+use crate::subscription::stopped_for;
 
 /// Maximum number of topics for one message.
 pub const MAX_STORED_TARGETS: usize = 1000;
@@ -200,6 +201,8 @@ pub enum Need<'a> {
     Name(&'a str),
     /// Write on a topic whose name the publisher may not know.
     Topic(&'a TopicImage),
+    /// That no rule applies to this subscriber, whose binding is denied. Otherwise it is skipped.
+    Exemption(&'a UserName),
 }
 
 /// Refuses a publisher that lacks a right.
@@ -248,13 +251,18 @@ pub struct Takers {
 }
 
 /// Applies the filters of an SNS topic. The caller checks the right to publish.
-pub fn subscribers(image: &ClusterImage, topic: &ExchangeName, message: &mut Matcher<'_>) -> Takers {
+pub fn subscribers(
+    image: &ClusterImage,
+    topic: &ExchangeName,
+    message: &mut Matcher<'_>,
+    rights: Rights<'_>,
+) -> Takers {
     let (mut takers, all) = (Takers::default(), || image.routing.subscriptions(topic));
     let mut filters = all().filter(|one| one.has_filter()).count();
     for subscription in all() {
         let verdict = subscription.takes(message, filters);
         filters -= usize::from(subscription.has_filter());
-        if verdict != Ok(false) {
+        if verdict != Ok(false) && !is_stopped(image, &subscription.binding, rights) {
             takers.all.push(Arc::clone(subscription));
             takers
                 .unfiltered
@@ -296,8 +304,31 @@ pub fn preview(
         });
     let body = envelope.keys.first().copied().unwrap_or_default();
     let mut message = Matcher::new(body, attributes.collect(), sns::MAX_FILTER_STEPS);
-    let all = subscribers(image, &name, &mut message).all;
+    let all = subscribers(image, &name, &mut message, rights).all;
     Ok(all.iter().map(|one| Destination::Queue(one.queue)).collect())
+}
+
+fn is_stopped(image: &ClusterImage, binding: &Arc<Binding>, rights: Rights<'_>) -> bool {
+    stopped_for(image, binding).is_some_and(|user| rights(Need::Exemption(user)).is_err())
+}
+
+/// Refuses to drop a message in a vhost that has nothing at all. A vhost needs no creation, so that
+/// is the only sign of a misspelt one. A reply to a queue that has ended is no such sign.
+pub fn check_vhost(image: &ClusterImage, vhost: &Vhost, key: &str) -> Result<(), Refusal> {
+    let prefix = vhost.prefix();
+    let mut queues = image.queues_by_name(prefix.parse().ok().as_ref());
+    let is_known = prefix.is_empty()
+        || MemoryQueueId::from_name(key).is_some()
+        || queues
+            .next()
+            .is_some_and(|queue| queue.name.as_str().starts_with(prefix))
+        || image.routing.has_vhost(vhost);
+    if is_known {
+        return Ok(());
+    }
+    let text = format!("vhost '{vhost}' has no queue and no exchange, so the message would be lost");
+    Err(Refusal::new(ErrorCode::ResourceNotFound, text)
+        .with_advice("check its name, or declare its queues first"))
 }
 
 fn check_entry(image: &ClusterImage, vhost: &Vhost, name: &ExchangeName) -> Result<(), Refusal> {
@@ -405,6 +436,8 @@ struct Walk<'a> {
     queues: Vec<QueueId>,
     /// True if a binding of the current exchange has matched.
     has_match: bool,
+    /// True if a deny has stopped a binding that matched.
+    has_stopped: bool,
     route: Route,
 }
 
@@ -418,6 +451,7 @@ impl<'a> Walk<'a> {
             exchanges: Vec::new(),
             queues: Vec::new(),
             has_match: false,
+            has_stopped: false,
             route: Route {
                 origin,
                 ..Route::default()
@@ -540,11 +574,15 @@ impl<'a> Walk<'a> {
                 Destination::Exchange(name) => !fnv(name.as_str().as_bytes()),
             };
             let score = score(hash, name, binding.share().unwrap_or(1));
-            if best.is_none_or(|(highest, _)| score > highest) {
+            if best.is_none_or(|(highest, _)| score > highest) && !self.is_stopped(binding) {
                 best = Some((score, binding));
             }
         }
         self.follow(best.map(|(_, binding)| binding))
+    }
+
+    fn is_stopped(&self, binding: &Arc<Binding>) -> bool {
+        is_stopped(self.image, binding, self.rights)
     }
 
     fn by_keys(&mut self, table: &'a Table) -> Result<(), Refusal> {
@@ -584,6 +622,10 @@ impl<'a> Walk<'a> {
     fn follow(&mut self, bindings: impl IntoIterator<Item = &'a Arc<Binding>>) -> Result<(), Refusal> {
         for binding in bindings {
             self.spend(1)?;
+            if self.is_stopped(binding) {
+                self.has_stopped = true;
+                continue;
+            }
             self.has_match = true;
             match &binding.destination {
                 Destination::Queue(id) => self.queues.push(*id),
@@ -609,6 +651,7 @@ impl<'a> Walk<'a> {
             image,
             mut queues,
             mut route,
+            has_stopped,
             ..
         } = self;
         queues.sort_unstable();
@@ -625,6 +668,12 @@ impl<'a> Walk<'a> {
         route.merge_sharers();
         route.memory.sort_unstable();
         route.memory.dedup();
+        // Unlike a publisher, a queue has the only copy, and can keep it.
+        if has_stopped && route.is_empty() && route.origin != Origin::Client {
+            let text = "a deny stops the binding that would take the message";
+            return Err(Refusal::new(ErrorCode::InvalidRequest, text)
+                .with_advice("bind it again as another user; `tidelog exchange describe -o wide` shows it"));
+        }
         if route.stored.len() <= MAX_STORED_TARGETS {
             return Ok(route);
         }

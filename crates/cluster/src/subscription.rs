@@ -1,5 +1,5 @@
-//! Judges the creators of bindings, and the readers of the queues behind them. No rule changes a
-//! message's route, because a colleague who leaves must not cut off a queue.
+//! Judges the creators of bindings, and the readers of the queues behind them. From level 7 on no
+//! rule changes a message's route, because a colleague who leaves must not cut off a queue.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
@@ -68,6 +68,18 @@ pub(crate) fn is_denied(image: &ClusterImage, binding: &Arc<Binding>) -> bool {
     stamp.is_some_and(|own| {
         own.subscriber.is_some() && status(image, &image.security, binding, own) == Status::Denied
     })
+}
+
+/// Returns the creator of a binding that a deny stops. That happens only below level 7, because a
+/// broker of 1.1.0 would let the denied user read the queue.
+pub(crate) fn stopped_for<'a>(
+    image: &'a ClusterImage,
+    binding: &Arc<Binding>,
+) -> Option<&'a tidelog_types::UserName> {
+    let may_stop = image.feature_level < crate::level::SEVENTH && image.security.has_denies();
+    (may_stop && is_denied(image, binding)).then_some(())?;
+    let stamp = image.routing.stamp(&Key::Binding(Arc::clone(binding)))?;
+    stamp.creator.as_ref()
 }
 
 fn topic_of(image: &ClusterImage, queue: QueueId) -> Option<&str> {

@@ -483,13 +483,16 @@ impl Trail {
 
 /// True if a topic's `retention.ms` waits for its groups.
 pub fn waits_for_groups(image: &ClusterImage, topic: &TopicImage) -> bool {
-    image.feature_level >= level::SEVENTH && topic.configs.has_default_retention()
+    image.feature_level >= level::SEVENTH
+        && (topic.configs.has_default_retention()
+            || tidelog_cluster::own_topic::has_declared_retention(image, topic))
 }
 
 /// Returns the `retention.ms` of a change that keeps records no shorter, but no longer waits for
 /// groups. A user does not expect it to delete anything.
 pub fn ends_wait(image: &ClusterImage, topic: &TopicImage, new: &TopicConfigs) -> Option<i64> {
-    let ends = waits_for_groups(image, topic) && !new.has_default_retention();
+    let is_changed = topic.configs.has_default_retention() || new.kept_ms() != topic.configs.kept_ms();
+    let ends = waits_for_groups(image, topic) && !new.has_default_retention() && is_changed;
     new.kept_ms()
         .filter(|ms| ends && Some(*ms) >= topic.configs.kept_ms())
 }

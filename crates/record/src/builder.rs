@@ -7,7 +7,7 @@ use tidelog_types::{Marker, Offset, ProducerStamp};
 use crate::compress::compress;
 use crate::compression::Compression;
 use crate::header::{ID_EXPIRY_MARK, seal};
-use crate::validate::NO_TIMESTAMP;
+use crate::validate::{MIN_TIMESTAMP, NO_TIMESTAMP};
 use crate::varint::{len_i64, put_i64, put_nullable};
 use crate::{
     Attributes, Batch, BatchHeader, BuildError, HEADER_BYTES, MAX_OPENED_BYTES, MAX_RECORDS_PER_BATCH, marker,
@@ -150,7 +150,7 @@ impl BatchBuilder {
                 max: MAX_RECORDS_PER_BATCH,
             });
         }
-        if !(NO_TIMESTAMP..i64::MAX).contains(&record.timestamp_ms) {
+        if !self.takes_time(record.timestamp_ms) {
             return Err(BuildError::Timestamp {
                 timestamp_ms: record.timestamp_ms,
             });
@@ -199,7 +199,7 @@ impl BatchBuilder {
         if self.is_empty() {
             return true;
         }
-        if !(NO_TIMESTAMP..i64::MAX).contains(&record.timestamp_ms) {
+        if !self.takes_time(record.timestamp_ms) {
             return true;
         }
         let body_bytes = self.body_bytes(record, &record.fields());
@@ -273,8 +273,12 @@ impl BatchBuilder {
         1 + len_i64(timestamp_delta) + len_i64(i64::from(self.record_count)) + fields.bytes
     }
 
-    /// Returns the timestamp relative to the batch's first timestamp. Timestamps lie in
-    /// `-1..i64::MAX`, so the difference cannot overflow.
+    fn takes_time(&self, timestamp_ms: i64) -> bool {
+        (MIN_TIMESTAMP..i64::MAX).contains(&timestamp_ms)
+            && timestamp_ms.checked_sub(self.first_timestamp_ms).is_some()
+    }
+
+    /// Returns the timestamp relative to the batch's first timestamp.
     fn timestamp_delta(&self, timestamp_ms: i64) -> i64 {
         if self.is_empty() && !self.has_id_expiry {
             0

@@ -129,7 +129,7 @@ pub enum BatchError {
     /// The batch uses a feature that is reserved for brokers.
     #[error("the producer uses {what}, which Tidelog does not accept; {advice}", advice = self.advice())]
     NotForProducers { what: &'static str },
-    /// The first timestamp is before 1970.
+    /// The first timestamp is before the year 1.
     #[error("record batch has invalid first timestamp {first_ms}; {advice}", advice = self.advice())]
     FirstTimestamp { first_ms: i64 },
     /// The producer fields are inconsistent.

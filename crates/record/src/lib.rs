@@ -82,7 +82,7 @@ pub use error::{
 };
 pub use header::{Attributes, BatchHeader, HEADER_BYTES, MAGIC, MAX_RECORDS_PER_BATCH, MIN_RECORD_BYTES};
 pub use iter::{HeaderIter, HeaderView, Headers, IntoRecords, Record, RecordIter, RecordView, Records};
-pub use origin::{COPIED_ORIGIN_HEADER, ORIGIN_HEADER, TRAIL_HEADER, copied_name};
+pub use origin::{COPIED_ORIGIN_HEADER, ORIGIN_HEADER, TRAIL_HEADER, UNVERIFIED_HEADER, copied_name};
 pub use patch::EmptiedRange;
 pub use record_check::{CheckProgress, RecordCheck};
 pub use schema_frame::{MessageIndexes, SchemaFrame, SchemaKey};

@@ -1,8 +1,8 @@
-//! Keeps clients from writing dead letters.
+//! Keeps clients from writing dead letters, and AMQP's `user-id`.
 //!
-//! A redrive trusts [`ORIGIN_HEADER`], and an exchange [`TRAIL_HEADER`], so only brokers may store
-//! them. Programs rightly forward dead letters with all their headers, so a client's batch is not
-//! refused. Those headers get other names.
+//! A redrive trusts [`ORIGIN_HEADER`], an exchange [`TRAIL_HEADER`], and an AMQP consumer the user
+//! in a message's properties, so only brokers may store them. Programs rightly forward records with
+//! all their headers, so a client's batch is not refused. Those headers get other names.
 
 use crate::{Batch, BatchError, DEFAULT_OPENED_BYTES, HEADER_BYTES, ProducedError};
 
@@ -15,19 +15,26 @@ pub const COPIED_ORIGIN_HEADER: &str = "__dlq.copied.ids";
 pub const TRAIL_HEADER: &str = "__dlq.errors.trail";
 const COPIED_TRAIL_HEADER: &str = "__dlq.copied.trail";
 
+const PROPERTIES_HEADER: &str = "amqp.properties";
+/// The name of AMQP's properties in a client's record, if they name a user.
+pub const UNVERIFIED_HEADER: &str = "amqp.unverified";
+/// The flag of `user-id` in the second byte of those properties.
+const HAS_USER: u8 = 1 << 4;
 // The names are replaced in place.
 const _: () = assert!(ORIGIN_HEADER.len() == COPIED_ORIGIN_HEADER.len());
 const _: () = assert!(TRAIL_HEADER.len() == COPIED_TRAIL_HEADER.len());
+const _: () = assert!(PROPERTIES_HEADER.len() == UNVERIFIED_HEADER.len());
 
 /// Returns the name under which a client's header is stored, if only brokers may write its own.
-pub fn copied_name(name: &[u8]) -> Option<&'static str> {
-    let names = [
-        (ORIGIN_HEADER, COPIED_ORIGIN_HEADER),
-        (TRAIL_HEADER, COPIED_TRAIL_HEADER),
-    ];
-    names
-        .into_iter()
-        .find_map(|(own, copied)| (own.as_bytes() == name).then_some(copied))
+pub fn copied_name(name: &[u8], value: Option<&[u8]>) -> Option<&'static str> {
+    let has_user = || matches!(value, Some([_, flags, ..]) if flags & HAS_USER != 0);
+    if name == ORIGIN_HEADER.as_bytes() {
+        Some(COPIED_ORIGIN_HEADER)
+    } else if name == TRAIL_HEADER.as_bytes() {
+        Some(COPIED_TRAIL_HEADER)
+    } else {
+        (name == PROPERTIES_HEADER.as_bytes() && has_user()).then_some(UNVERIFIED_HEADER)
+    }
 }
 
 impl Batch {
@@ -43,14 +50,15 @@ impl Batch {
         let mut bytes = [&[0; HEADER_BYTES], &records.payload()[..]].concat();
         for record in &records {
             for header in record?.headers() {
-                let Some(name) = copied_name(header.key) else {
+                let Some(name) = copied_name(header.key, header.value) else {
                     continue;
                 };
                 let at = HEADER_BYTES + (header.key.as_ptr().addr() - records.payload().as_ptr().addr());
                 bytes[at..at + header.key.len()].copy_from_slice(name.as_bytes());
             }
         }
-        let batch = self.with_records(bytes, records.record_count())?;
+        let mut batch = self.with_records(bytes, records.record_count())?;
+        batch.has_ids = self.has_ids;
         let size_bytes = batch.bytes().len();
         if size_bytes > max_bytes as usize {
             return Err(BatchError::TooLarge {

@@ -21,13 +21,14 @@
 //! As in Kafka, header keys are not checked for UTF-8, and record attributes are ignored.
 
 use bytes::Bytes;
+use tidelog_types::message_id;
 
 use crate::compress::Decompressor;
 use crate::header::BatchHeader;
 use crate::iter::Cursor;
 use crate::iter::Records;
 use crate::origin::copied_name;
-use crate::validate::NO_TIMESTAMP;
+use crate::validate::{MIN_TIMESTAMP, NO_TIMESTAMP};
 use crate::varint::{MAX_I32_BYTES, take_i32};
 use crate::{
     Batch, BatchError, Compression, DEFAULT_OPENED_BYTES, HEADER_BYTES, MAX_REPORTED_RECORDS, ProducedError,
@@ -54,6 +55,7 @@ pub struct RecordCheck {
     /// Indices of the records that lack a required key.
     keyless: Vec<u32>,
     claims_origin: bool,
+    has_ids: bool,
     source: Source,
 }
 
@@ -78,6 +80,11 @@ struct Window {
 }
 
 impl Batch {
+    /// True if the [check of its records](Self::record_check) found a message id.
+    pub const fn has_ids(&self) -> bool {
+        self.has_ids
+    }
+
     /// Starts checking the records of a batch that [`Batch::from_producer`] accepted.
     pub fn record_check(&self) -> Result<RecordCheck, ProducedError> {
         let header = *self.header();
@@ -123,6 +130,7 @@ impl RecordCheck {
             allows_holes: false,
             keyless: Vec::new(),
             claims_origin: false,
+            has_ids: false,
             source,
         }
     }
@@ -155,6 +163,7 @@ impl RecordCheck {
             allows_holes: self.allows_holes,
             keyless: &mut self.keyless,
             claims_origin: &mut self.claims_origin,
+            has_ids: &mut self.has_ids,
         };
         let done = match &mut self.source {
             Source::Plain { payload, at } => {
@@ -193,13 +202,14 @@ impl RecordCheck {
     /// actual max timestamp, which offset lookups by time rely on.
     #[must_use]
     pub fn corrected(self, mut batch: Batch) -> Batch {
-        let (max_timestamp_ms, claims_origin) = (self.max_timestamp_ms, self.claims_origin);
+        let (max_timestamp_ms, claims_origin, has_ids) =
+            (self.max_timestamp_ms, self.claims_origin, self.has_ids);
         // The check shares the batch's buffer. Dropping it allows the batch to be patched in place.
         drop(self);
         if batch.header().max_timestamp_ms != max_timestamp_ms {
             batch = batch.with_max_timestamp(max_timestamp_ms);
         }
-        batch.claims_origin = claims_origin;
+        (batch.claims_origin, batch.has_ids) = (claims_origin, has_ids);
         batch
     }
 }
@@ -212,6 +222,7 @@ struct Walk<'a> {
     allows_holes: bool,
     keyless: &'a mut Vec<u32>,
     claims_origin: &'a mut bool,
+    has_ids: &'a mut bool,
 }
 
 impl Walk<'_> {
@@ -231,13 +242,16 @@ impl Walk<'_> {
             let delta = record.offset.0 as i32;
             return Err(RecordError::OffsetDelta { index, delta });
         }
-        if timestamp_ms < NO_TIMESTAMP {
+        if timestamp_ms < MIN_TIMESTAMP {
             return Err(RecordError::Timestamp { index, timestamp_ms });
         }
         if self.needs_keys && record.key.is_none() && self.keyless.len() < MAX_REPORTED_RECORDS {
             self.keyless.push(index);
         }
-        *self.claims_origin |= record.headers().any(|header| copied_name(header.key).is_some());
+        for header in record.headers() {
+            *self.claims_origin |= copied_name(header.key, header.value).is_some();
+            *self.has_ids |= message_id([(header.key, header.value)]).is_some();
+        }
         *self.max_timestamp_ms = timestamp_ms.max(*self.max_timestamp_ms);
         Ok(())
     }

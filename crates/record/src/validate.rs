@@ -9,6 +9,8 @@ use crate::{Batch, BatchError, BatchHeader};
 
 /// The timestamp of a batch that has none.
 pub(crate) const NO_TIMESTAMP: i64 = -1;
+/// The start of the year 1, which is the zero time of Go and .NET. Ages from here cannot overflow.
+pub(crate) const MIN_TIMESTAMP: i64 = -62_135_596_800_000;
 
 impl Batch {
     /// Validates the untrusted bytes of a produce request, as a Kafka broker does. They must be
@@ -73,7 +75,7 @@ fn check_produced(header: &BatchHeader) -> Result<(), BatchError> {
         return Err(BatchError::NotForProducers { what });
     }
     let first_ms = header.first_timestamp_ms;
-    if first_ms < NO_TIMESTAMP {
+    if first_ms < MIN_TIMESTAMP {
         return Err(BatchError::FirstTimestamp { first_ms });
     }
     check_producer(header)

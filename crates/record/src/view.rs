@@ -78,6 +78,7 @@ pub struct Batch {
     header: BatchHeader,
     bytes: Bytes,
     pub(crate) claims_origin: bool,
+    pub(crate) has_ids: bool,
 }
 
 impl Batch {
@@ -95,6 +96,7 @@ impl Batch {
             header,
             bytes,
             claims_origin: false,
+            has_ids: false,
         }
     }
 

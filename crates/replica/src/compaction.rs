@@ -161,6 +161,8 @@ pub struct CleanerState {
     is_cut_short: bool,
     /// Time at which uncompacted records were first seen.
     new_since_ms: Option<i64>,
+    /// Time before which all appended records are known to be compacted.
+    compacted_ms: Option<i64>,
     /// Append time after which records were too young to compact at the last check.
     young_since_ms: Option<i64>,
     /// Successive end offsets of the compacted range, in ascending order, each with the time at
@@ -231,7 +233,7 @@ impl CleanerState {
             return at_once;
         }
         if cleanable.until <= self.from(cleanable) {
-            self.new_since_ms = None;
+            (self.new_since_ms, self.compacted_ms) = (None, now_ms);
         } else if let Some(now_ms) = now_ms {
             let since_ms = self.new_since_ms.map_or(now_ms, |since_ms| since_ms.min(now_ms));
             self.new_since_ms = Some(since_ms);
@@ -332,6 +334,16 @@ impl CleanerState {
         self.left = left;
         self.cuts = cleanable.cuts;
         self.is_cut_short = newest.is_full;
+        if !newest.is_full {
+            self.compacted_ms = self.young_since_ms;
+        }
+    }
+
+    /// Returns the time from which the log may hold records beyond `max.compaction.lag.ms`. That is
+    /// 0 until it is known, as after a start.
+    pub fn overdue_ms(&self, policy: Policy) -> i64 {
+        let known = self.compacted_ms.zip(policy.max_lag_ms);
+        known.map_or(0, |(at_ms, lag_ms)| at_ms.saturating_add(lag_ms))
     }
 }
 
@@ -626,9 +638,12 @@ mod tests {
             let effective_policy = log.effective_policy(policy, &now, now_ms);
             log.is_due(1001, &now, effective_policy)
         };
+        assert_eq!(log.overdue_ms(policy), 0, "its age is unknown");
         assert!(!is_due(&mut log, 100, Some(0)), "nothing is committed");
+        assert_eq!(log.overdue_ms(policy), 60);
         assert!(!is_due(&mut log, 101, Some(50)) && !is_due(&mut log, 101, Some(109)));
         assert!(is_due(&mut log, 101, Some(110)));
+        assert_eq!(log.overdue_ms(policy), 60, "no pass has run");
         assert!(!is_due(&mut log, 101, None), "nobody knows the time");
         newest.passed(Offset(101));
         log.done(

@@ -321,6 +321,8 @@ pub struct DeadLetter {
     pub reason: Arc<str>,
     /// A redrive passes them to [`Request::Reopen`].
     pub labels: Labels,
+    /// Tells this death from an earlier one of a redriven record, to the second.
+    pub died_ms: i64,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

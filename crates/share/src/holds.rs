@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 
 use tidelog_cluster::image::ClusterImage;
+use tidelog_cluster::queue::configs::RETENTION_HOLD;
 use tidelog_types::{LeaderEpoch, Offset, QueueId, TopicId, TopicIdPartition};
 
 /// Returns the queues for which a topic's `retention.ms` waits.
@@ -16,6 +17,15 @@ pub fn holders(metadata: &ClusterImage, topic: TopicId) -> Vec<QueueId> {
         .queues_of(topic)
         .filter(|queue| queue.settings.holds_retention);
     holding.map(|queue| queue.id).collect()
+}
+
+/// Returns the queues of share consumers for which the default retention waits as for a group:
+/// while the disks have room. A full hold needs a right that those consumers may lack.
+pub fn yielding_holders(metadata: &ClusterImage, topic: TopicId) -> Vec<QueueId> {
+    let unchosen = metadata
+        .queues_of(topic)
+        .filter(|queue| queue.follows_members && !queue.configs.contains_key(RETENTION_HOLD));
+    unchosen.map(|queue| queue.id).collect()
 }
 
 /// One broker's questions and their answers.

@@ -316,6 +316,9 @@ impl Entry {
     }
 }
 
+/// The reason of a record that was redriven after its partition had forgotten its death.
+pub(crate) const REDRIVEN: &str = "redriven";
+
 impl State {
     /// True if a worker holds a running lock.
     pub fn is_acquired(&self, now: Duration) -> bool {
@@ -331,6 +334,7 @@ impl State {
     /// Returns why the record is dead, in its worker's words if there are any.
     pub fn dead_reason(&self) -> Option<Arc<str>> {
         let cause = self.dead?;
-        Some(self.reason.clone().unwrap_or_else(|| cause.text().into()))
+        let reason = self.reason.clone().filter(|own| &**own != REDRIVEN);
+        Some(reason.unwrap_or_else(|| cause.text().into()))
     }
 }

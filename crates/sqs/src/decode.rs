@@ -35,9 +35,9 @@ pub(crate) fn request(action: Action, mut all: Params, path: &str) -> Result<Req
             tags: tags(params, "tags")?,
         },
         Action::GetQueueUrl => {
-            // There is one account, whatever number a client gives it.
-            params.text("QueueOwnerAWSAccountId")?;
-            Request::GetQueueUrl(params.required("QueueName")?)
+            let account = params.text("QueueOwnerAWSAccountId")?;
+            let account = account.as_deref().and_then(names::foreign_account);
+            Request::GetQueueUrl(params.required("QueueName")?, account)
         }
         Action::ListQueues => Request::ListQueues {
             prefix: params.text("QueueNamePrefix")?.unwrap_or_default(),
@@ -57,11 +57,16 @@ pub(crate) fn request(action: Action, mut all: Params, path: &str) -> Result<Req
         },
         _ => {
             let action = queue_action(action, params)?;
-            let queue = match params.text("QueueUrl")? {
-                Some(url) => names::in_url(&url)?,
+            let url = params.text("QueueUrl")?;
+            let queue = match &url {
+                Some(url) => names::in_url(url)?,
                 None => names::in_url(path).map_err(|_| Error::missing("QueueUrl"))?,
             };
-            Request::OnQueue(queue, action)
+            Request::OnQueue(
+                queue,
+                names::account_in_url(url.as_deref().unwrap_or(path)),
+                action,
+            )
         }
     };
     all.finish()?;

@@ -1,4 +1,4 @@
-//! A queue's name, URL and ARN. Only the name in them is read, so a URL works at every broker.
+//! A queue's name, URL and ARN. A URL works at every broker, because its host is not read.
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
@@ -39,7 +39,11 @@ pub fn check_new(queue: &str) -> Result<(), Error> {
 
 /// Returns a queue's URL. `endpoint` is a scheme and a host, such as `http://localhost:9324`.
 pub fn url(endpoint: &str, queue: &str) -> String {
-    format!("{endpoint}/{ACCOUNT}/{}", utf8_percent_encode(queue, ESCAPED))
+    url_in(endpoint, ACCOUNT, queue)
+}
+
+pub fn url_in(endpoint: &str, account: &str, queue: &str) -> String {
+    format!("{endpoint}/{account}/{}", utf8_percent_encode(queue, ESCAPED))
 }
 
 pub fn arn(region: &str, queue: &str) -> String {
@@ -65,6 +69,16 @@ pub(crate) fn in_url(url: &str) -> Result<String, Error> {
                 format!("\"{url:.QUOTED$}\" is not a queue's URL; use the one that GetQueueUrl returns");
             Error::new(ErrorKind::InvalidAddress, text)
         })
+}
+
+/// Returns the account in a queue's URL, unless it is this server's own.
+pub(crate) fn account_in_url(url: &str) -> Option<String> {
+    foreign_account(url.trim_end_matches('/').rsplit('/').nth(1)?)
+}
+
+pub(crate) fn foreign_account(text: &str) -> Option<String> {
+    let is_account = text.len() == ACCOUNT.len() && text.bytes().all(|byte| byte.is_ascii_digit());
+    (is_account && text != ACCOUNT).then(|| text.to_owned())
 }
 
 /// Returns the queue that an ARN names.

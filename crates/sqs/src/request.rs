@@ -10,14 +10,14 @@ pub type Tags = BTreeMap<String, String>;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Request {
-    /// An action on the queue that QueueUrl names.
-    OnQueue(String, QueueAction),
+    /// An action on the queue that QueueUrl names, with the foreign account in that URL.
+    OnQueue(String, Option<String>, QueueAction),
     CreateQueue {
         queue: String,
         attributes: Attributes,
         tags: Tags,
     },
-    GetQueueUrl(String),
+    GetQueueUrl(String, Option<String>),
     ListQueues {
         prefix: String,
         page: Page,
@@ -80,8 +80,8 @@ pub struct NewMessage {
 impl Request {
     pub(crate) fn messages(&mut self) -> Vec<&mut NewMessage> {
         match self {
-            Self::OnQueue(_, QueueAction::SendMessage(message)) => vec![message],
-            Self::OnQueue(_, QueueAction::SendMessageBatch(entries)) => {
+            Self::OnQueue(_, _, QueueAction::SendMessage(message)) => vec![message],
+            Self::OnQueue(_, _, QueueAction::SendMessageBatch(entries)) => {
                 entries.iter_mut().flat_map(|entry| &mut entry.content).collect()
             }
             _ => Vec::new(),

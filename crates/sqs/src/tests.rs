@@ -89,7 +89,7 @@ fn both_protocols_decode_to_the_same_request() {
             form(&form_of(action, params)).unwrap()
         );
     }
-    let Ok(Request::OnQueue(queue, QueueAction::SendMessage(new))) = json(PAIRS[0].0, PAIRS[0].1) else {
+    let Ok(Request::OnQueue(queue, _, QueueAction::SendMessage(new))) = json(PAIRS[0].0, PAIRS[0].1) else {
         panic!("not a send");
     };
     assert_eq!((&*queue, &*new.body, new.delay_seconds), ("q", "a b+é", Some(5)));
@@ -105,7 +105,7 @@ fn path_names_the_queue_without_a_url() {
     let url = names::url("", "a/b c");
     assert_eq!(
         decoded(envelope, &url),
-        Ok(Request::OnQueue("a/b c".into(), QueueAction::PurgeQueue))
+        Ok(Request::OnQueue("a/b c".into(), None, QueueAction::PurgeQueue))
     );
 }
 

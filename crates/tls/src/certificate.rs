@@ -13,6 +13,10 @@ use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 use crate::folder::{CertsError, certificates, unreadable};
 
 const SCHEME: &str = "tidelog://";
+/// Begins the name of a CA that Tidelog has made.
+pub(crate) const CA_NAME: &str = "Tidelog CA";
+/// Such a CA's certificates are valid from this long before they were made, for clocks that lag.
+pub(crate) const BACKDATING: std::time::Duration = std::time::Duration::from_hours(1);
 
 /// The broker or user that a certificate names.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -62,6 +66,9 @@ pub struct Certificate {
     /// The SHA-256 by which it is revoked. It covers the signed part only, because an ECDSA
     /// signature can be altered and stay valid.
     pub digest: [u8; 32],
+    /// The time at which it was made, in milliseconds since the Unix epoch. For another CA than
+    /// Tidelog's, that is the start of its validity.
+    pub issued_ms: i64,
     /// The end of its validity, in milliseconds since the Unix epoch.
     pub expires_ms: i64,
     /// The chain that a connection showed, to verify it again when the CAs change.
@@ -91,7 +98,17 @@ impl Certificate {
             }
         }
         let digest = ring::digest::digest(&ring::digest::SHA256, parsed.tbs_certificate.as_ref());
+        let mut issuers = parsed.issuer().iter_common_name();
+        let is_own = issuers.any(|name| name.as_str().is_ok_and(|name| name.starts_with(CA_NAME)));
+        // The certificate has whole seconds, and may be from the end of its second.
+        let late_ms = if is_own {
+            BACKDATING.as_millis() as i64 + 999
+        } else {
+            0
+        };
         Some(Self {
+            issued_ms: (parsed.validity().not_before.timestamp().saturating_mul(1000))
+                .saturating_add(late_ms),
             holder: match uris[..] {
                 [uri] => Holder::from_uri(uri),
                 _ => None,

@@ -21,11 +21,10 @@ use crate::folder::{CA_FILE, CERTIFICATE_FILE, CertsError, KEY_FILE, certificate
 pub const CA_KEY_FILE: &str = "ca.key";
 /// The file in which a renewal keeps the replaced certificate, so that it can be revoked.
 pub const PREVIOUS_FILE: &str = "previous.crt";
+use crate::certificate::{BACKDATING, CA_NAME};
 
 const DAY: Duration = Duration::from_hours(24);
 const CA_DAYS: u32 = 3650;
-/// A certificate is valid from this long before it was made, for machines whose clocks lag.
-const BACKDATING: Duration = Duration::from_hours(1);
 /// Hosts that every broker's certificate is for.
 const LOCAL_HOSTS: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
@@ -208,7 +207,7 @@ fn create(path: &Path) -> Result<(), CertsError> {
             .take(4)
             .fold(0, |id, byte| id << 8 | u32::from(*byte));
         let mut params = params(
-            &format!("Tidelog CA {id:08x}"),
+            &format!("{CA_NAME} {id:08x}"),
             Vec::new(),
             Validity::days(CA_DAYS),
         )?;

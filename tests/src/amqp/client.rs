@@ -336,7 +336,7 @@ impl AmqpClient {
         Closure::of(self.reply().await)
     }
 
-    async fn write(&mut self, method: &Method, content: &Content) -> Result<()> {
+    pub async fn write(&mut self, method: &Method, content: &Content) -> Result<()> {
         let mut writer = Writer::new(MAX_FRAME_BYTES);
         let channel = u16::from(method.kind().ids().0 != CONNECTION_CLASS);
         if method.kind().has_content() {

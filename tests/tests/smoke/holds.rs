@@ -3,13 +3,17 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use kafka_protocol::messages::{GroupId, ShareGroupHeartbeatRequest};
 use serde_json::{Value, json};
 use tidelog_client::Client;
+use tidelog_tests::amqp::methods::{Flag, declare, purge};
 use tidelog_tests::clocks::WrongClocks;
 use tidelog_tests::cluster::{Cluster, READY};
+use tidelog_tests::kafka::{self, KafkaClient};
 use tidelog_tests::program::{Program, refused};
 use tidelog_tests::small_disk::SmallDisk;
-use tidelog_tests::wait;
+use tidelog_tests::steps::kafka::topic;
+use tidelog_tests::{amqp, wait};
 
 const TIMEOUT: Duration = Duration::from_secs(90);
 const DAY: Duration = Duration::from_hours(24);
@@ -41,12 +45,17 @@ impl Site {
     fn fill(&self, topic: &str, flags: &[&str]) -> Result<()> {
         self.program
             .ok(&[&["topic", "create", topic, "-p", "1"], flags].concat())?;
+        self.write(topic)?;
+        self.consume(topic, &["-n", &READ.to_string()]).map(drop)
+    }
+
+    fn write(&self, topic: &str) -> Result<()> {
         let lines = format!("{}\n", "x".repeat(VALUE_BYTES)).repeat(RECORDS - 1);
         let lines = format!("{lines}{}\n", "x".repeat(LAST_VALUE_BYTES));
         let produce = ["produce", topic, "--compression", "none"];
         let produced = self.program.run_with_input(&produce, &lines)?;
         ensure!(produced.status.success(), "{produced:?}");
-        self.consume(topic, &["-n", &READ.to_string()]).map(drop)
+        Ok(())
     }
 
     fn consume(&self, topic: &str, flags: &[&str]) -> Result<usize> {
@@ -163,6 +172,47 @@ async fn health_warns_and_then_a_hold_gives_way_to_a_filling_disk() -> Result<()
         .await?;
     drop(disk);
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn default_retention_waits_for_a_share_consumer_and_in_a_declared_queues_topic() -> Result<()> {
+    let mut cluster = Cluster::prepare(1, false, &[kafka::LISTEN, amqp::LISTEN].concat())?;
+    let disk = SmallDisk::mount(cluster.broker(1).data_dir(), 600)?;
+    cluster
+        .broker(1)
+        .set_env("TIDELOG__BROKER__MEMORY_BUDGET", "64MiB");
+    let mut site = Site::start(cluster).await?;
+    site.program.ok(&["topic", "create", "shared", "-p", "1"])?;
+    let mut member = KafkaClient::connect(&kafka::address(&site.cluster.brokers()[0])?).await?;
+    let join = ShareGroupHeartbeatRequest::default()
+        .with_group_id(GroupId("workers".into()))
+        .with_member_id("m".into())
+        .with_subscribed_topic_names(Some(vec![topic("shared")]));
+    wait::until("a share consumer", TIMEOUT, async || {
+        let response = member.call(1, &join).await?;
+        ensure!(response.error_code == 0, "{response:?}");
+        Ok(())
+    })
+    .await?;
+    let mut owner = amqp::connect(&site.cluster, 1).await?;
+    owner.call(declare("declared", Flag::Durable)).await?;
+    site.write("shared")?;
+    site.write("declared")?;
+    site.consume("declared", &["-n", "1"])?;
+    owner.call(purge("declared")).await?;
+    site.fill("chosen", &["--config", "retention.ms=7d"])?;
+
+    site.go_to_day(8).await?;
+    site.until_empty("chosen").await?;
+    site.until_health_says("queue \"workers\" stands").await?;
+    site.until_figure("declared", "oldest_partition", json!(0))
+        .await?;
+    assert_eq!(
+        [site.log_start("shared")?, site.log_start("declared")?].map(|start| start.as_u64() <= Some(1)),
+        [true; 2]
+    );
+    disk.fill(55 << 20)?;
+    site.until_empty("shared").await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -130,17 +130,7 @@ async fn all_rights_in_the_root_vhost_reach_nothing_else() -> Result<()> {
     );
     refused(&clash, 1, &["1 left out"])?;
     admin.ok(&words("acl add ada all topic:mail.* group:mail.*"))?;
-    open("ada", "/")
-        .await?
-        .declare("mail.send", Flag::Durable)
-        .await?;
-    wait::until("the warning", TIMEOUT, async || {
-        ensure!(
-            cluster.brokers()[0]
-                .log_tail()
-                .contains("is one queue for the vhosts")
-        );
-        Ok(())
-    })
-    .await
+    let declare = methods::declare("mail.send", Flag::Durable);
+    assert_eq!(open("ada", "/").await?.refusal(declare).await?.code, 406);
+    Ok(())
 }

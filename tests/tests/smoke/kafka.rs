@@ -195,6 +195,26 @@ async fn new_batch_is_no_duplicate_of_one_under_former_name() -> Result<()> {
     Ok(())
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn repeated_batch_gets_the_time_of_its_append() -> Result<()> {
+    let (cluster, address) = serve(&[]).await?;
+    let config = "message.timestamp.type=LogAppendTime";
+    Program::of(&cluster).ok(&["topic", "create", "timed", "-p", "1", "-c", config])?;
+    let mut client = KafkaClient::connect(&address).await?;
+    let request = produce_to(
+        "timed",
+        -1,
+        numbered_at(new_producer(&mut client).await?, 0, -5000)?,
+    );
+    let mut times = Vec::new();
+    for _ in 0..2 {
+        let response = client.call(9, &request).await?;
+        times.push(response.responses[0].partition_responses[0].log_append_time_ms);
+    }
+    ensure!(times[0] > 0 && times[0] == times[1], "{times:?}");
+    Ok(())
+}
+
 /// Kafka's clients continue their sequence, and some treat a refusal as fatal for the producer.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn kafka_w18_producer_unknown_to_leader_continues() -> Result<()> {

@@ -21,6 +21,7 @@ mod lost_disk;
 mod message_ids;
 mod metrics;
 mod mirror;
+mod mistakes;
 mod moves;
 mod parked;
 mod queues;

@@ -2,11 +2,15 @@
 
 use anyhow::Result;
 use serde_json::json;
+use tidelog_client::admin::v1;
+use tidelog_client::queue::Outcome;
 use tidelog_tests::cluster::Cluster;
 use tidelog_tests::cluster::api::Api;
 use tidelog_tests::program::Program;
+use tidelog_tests::steps::queues;
 use tidelog_tests::steps::schemas::{produce, register, start, words};
-use tidelog_tests::{schemas, secure};
+use tidelog_tests::{schemas, secure, wait};
+use tidelog_toolkit::admin::AdminExt as _;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn api_publishes_shows_and_searches_json() -> Result<()> {
@@ -44,6 +48,41 @@ async fn api_publishes_shows_and_searches_json() -> Result<()> {
     assert_eq!(api.get("schemas/2")?["format"], "JSON");
     api.call("GET", "schemas/3", "")?
         .is_refusal(404, "UNKNOWN_SCHEMA")
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn dry_run_promises_no_letter_that_the_schema_check_refuses() -> Result<()> {
+    let cluster = Cluster::start(1).await?;
+    let (tidelog, client) = (Program::of(&cluster), queues::connect(&cluster).await?);
+    let letters = [("errors.deadletterqueue.topic.name", "dead")];
+    tidelog.ok(&words("queue create dead"))?;
+    let queue = queues::Queue::create(&client, "orders", &letters).await?;
+    queue.send(&["without a schema"]).await?;
+    let (receipt, reason) = (queue.next(queues::HOUR).await?.receipt, String::new());
+    queue.acknowledge(&receipt, Outcome::Reject { reason }).await?;
+    queue.until_counts([0; 4]).await?;
+    let partition = client.partitions("orders").await?.remove(0);
+    client.admin().delete_records([(partition, 1)]).await?;
+    let promised = async || {
+        let request = v1::RedriveRequest {
+            republish: true,
+            preview: true,
+            ..v1::RedriveRequest::default()
+        };
+        let letters = queue.admin.tools().dead_letters("orders");
+        anyhow::Ok(letters.redrive(&request, |_| ()).await?.changed)
+    };
+    wait::until("the letter", queues::TIMEOUT, async || {
+        anyhow::ensure!(promised().await? == 1);
+        Ok(())
+    })
+    .await?;
+    register(&tidelog, "orders-value", "order.avsc")?;
+    tidelog.ok(&words(
+        "topic alter orders --config value.schema.validation=record",
+    ))?;
+    assert_eq!(promised().await?, 0);
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

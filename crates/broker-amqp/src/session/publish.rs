@@ -9,7 +9,7 @@ use tidelog_amqp::method::Publish;
 use tidelog_amqp::{Content, Error, Message, Method, MethodKind, ReplyCode};
 use tidelog_broker::service::publishing::{Room, Verdict};
 use tidelog_broker::service::queues::QueueRecord;
-use tidelog_cluster::route::{Envelope, Route};
+use tidelog_cluster::route::{Envelope, Route, check_vhost};
 use tidelog_types::Refusal;
 use tokio::sync::watch;
 
@@ -137,6 +137,10 @@ impl Session {
             .as_ref()
             .map_or(HEAVY_EFFORT, |route| effort_of(route, message.size_bytes()));
         let route = route.map_err(error_of)?;
+        if route.is_empty() && !publication.is_mandatory {
+            let image = client.queues.image();
+            check_vhost(&image, &client.vhost, &message.routing_key).map_err(error_of)?;
+        }
         if route.forwards_dead() {
             message.check_letter_room()?;
         }

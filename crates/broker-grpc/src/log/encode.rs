@@ -209,7 +209,7 @@ pub(super) fn record(record: Record) -> (v1::Record, usize) {
     });
     let record = v1::Record {
         headers: headers.collect(),
-        timestamp_ms: (record.timestamp_ms >= 0).then_some(record.timestamp_ms),
+        timestamp_ms: (record.timestamp_ms != -1).then_some(record.timestamp_ms),
         offset: record.offset.0,
         key: record.key,
         value: record.value,

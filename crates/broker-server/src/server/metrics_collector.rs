@@ -130,8 +130,10 @@ impl MetricsCollector {
             };
             Some((partition_of, stat))
         };
+        // A partition moves on from each count to the next, so this order misses none.
+        let overdue = self.replicas.overdue_partitions(&image);
         let mut erasure = self.replicas.pending_erasure();
-        erasure.partitions += self.replicas.unerased_in_bucket(&image);
+        erasure.partitions += overdue + self.replicas.unerased_in_bucket(&image);
         LogStats {
             logs: partitions.iter().filter_map(stat).collect(),
             deleted: self.replicas.deleted_bytes(),

@@ -48,7 +48,8 @@ impl Publishes {
         metrics.register("sns_copies", help, copies.clone());
         let counter = |outcome| copies.get_or_create_owned(&[("outcome", outcome)]);
         let unfiltered = Counter::default();
-        let help = "Copies of SNS's messages that passed because their filter policy took too many steps";
+        let help =
+            "Copies of SNS's messages that were redriven because their filter policy took too many steps";
         metrics.register("sns_unfiltered_copies", help, unfiltered.clone());
         Self {
             unfiltered,

@@ -22,7 +22,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use tidelog_cluster::image::TopicImage;
+use tidelog_cluster::image::{ClusterImage, TopicImage};
 use tidelog_fair::Party;
 use tidelog_log::{Replace, Replacement, StoreError};
 use tidelog_record::{Batch, DEFAULT_OPENED_BYTES};
@@ -138,6 +138,7 @@ impl ReplicaManager {
             let policy = log
                 .cleaned
                 .effective_policy(policy, &settled, moment.map(|moment| moment.now_ms));
+            partition.note_compacted(&log.cleaned, policy);
             let is_due = log.cleaned.is_due(size_bytes, &settled, policy);
             // Clear the flag if the log is no longer due for compaction, because the corrupt part
             // may have been trimmed away.
@@ -155,6 +156,7 @@ impl ReplicaManager {
             let passed = partition.compact(&mut log.cleaned, policy, moment).await;
             let (erases, has_removed) = (policy.max_lag_ms.is_some(), self.compacted_bytes() > before_bytes);
             partition.drive(|replica, _| replica.compacted(&log.cleaned, erases, has_removed));
+            partition.note_compacted(&log.cleaned, policy);
             let pause = match passed {
                 Ok(is_done) => {
                     log.is_damaged &= !is_done;
@@ -198,11 +200,29 @@ impl ReplicaManager {
         self.context.uncleanable_partitions.load(Ordering::Relaxed)
     }
 
+    /// Returns the number of local logs that may hold records beyond `max.compaction.lag.ms`. Their
+    /// erasure has not begun yet. A replica that is out of sync may even lack the newer record.
+    pub fn overdue_partitions(&self, image: &ClusterImage) -> u64 {
+        let now_ms = self.clock().stamp_ms();
+        let is_overdue = |(partition, policy): &(Arc<Partition>, Policy)| {
+            let (until, overdue_ms) = *partition.compacted.lock();
+            let is_behind = (image.partition(partition.id()))
+                .is_some_and(|known| !known.isr.contains(&self.context.local));
+            policy.max_lag_ms.is_some()
+                && (is_behind || (until < partition.settled().until && overdue_ms <= now_ms))
+        };
+        self.compacted_in(image)
+            .iter()
+            .filter(|one| is_overdue(one))
+            .count() as u64
+    }
+
     fn compacted_partitions(&self) -> Vec<(Arc<Partition>, Policy)> {
         let image = self.applied.lock().image().cloned();
-        let Some(image) = image else {
-            return Vec::new();
-        };
+        image.map_or_default(|image| self.compacted_in(&image))
+    }
+
+    fn compacted_in(&self, image: &ClusterImage) -> Vec<(Arc<Partition>, Policy)> {
         image
             .compacted_topics()
             .flat_map(|topic| topic.iter().map(|(id, _)| (id, policy(topic))))
@@ -214,6 +234,11 @@ impl ReplicaManager {
 impl Partition {
     pub(crate) fn settled(&self) -> CleanableRange {
         self.state.lock().replica().cleanable_range()
+    }
+
+    fn note_compacted(&self, cleaned: &CleanerState, policy: Policy) {
+        let until = cleaned.from(&self.settled());
+        *self.compacted.lock() = (until, cleaned.overdue_ms(policy));
     }
 
     /// Runs one compaction pass over the log. The log stays valid even if the pass stops partway.

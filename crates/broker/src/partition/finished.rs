@@ -37,6 +37,7 @@ impl Partition {
             number: answers.ask(self.id(), bounds.leader_epoch, queues.clone()),
             queues,
             groups: None,
+            has_yielding: false,
         })
     }
 

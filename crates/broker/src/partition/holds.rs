@@ -9,7 +9,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tidelog_cluster::image::ClusterImage;
 use tidelog_group::holds::{Demand, Pressure};
 use tidelog_group::progress::waits_for_groups;
-use tidelog_share::holds::{Holds, holders};
+use tidelog_share::holds::{Holds, holders, yielding_holders};
 use tidelog_types::{LeaderEpoch, Offset, QueueId, TopicIdPartition};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
@@ -26,6 +26,8 @@ pub struct HoldQuestion {
     pub queues: Vec<QueueId>,
     /// Set if groups count, with the pressure that decides which of them do, and its limit.
     pub groups: Option<(Pressure, Offset)>,
+    /// True if some of the queues give way like groups.
+    pub(super) has_yielding: bool,
     pub(super) number: u64,
 }
 
@@ -113,7 +115,7 @@ impl RetentionHolds {
             return Offset::MAX;
         };
         let image = Arc::clone(&images.borrow());
-        let queues = holders(&image, partition.topic_id);
+        let mut queues = holders(&image, partition.topic_id);
         if self.keeps_backlog(&image, partition, epoch, &queues) {
             return Offset::ZERO;
         }
@@ -127,6 +129,9 @@ impl RetentionHolds {
         if queues.is_empty() && groups.is_none() {
             return limit;
         }
+        let yielding = groups.map_or_default(|_| yielding_holders(&image, partition.topic_id));
+        let has_yielding = !yielding.is_empty();
+        queues.extend(yielding);
         let lowest = answers.take(partition, epoch, &queues).unwrap_or_else(|| {
             let number = answers.ask(partition, epoch, queues.clone());
             let _ = questions.try_send(HoldQuestion {
@@ -134,6 +139,7 @@ impl RetentionHolds {
                 until,
                 queues,
                 groups,
+                has_yielding,
                 number,
             });
             Offset::ZERO

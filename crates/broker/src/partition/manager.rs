@@ -272,12 +272,7 @@ impl ReplicaManager {
 
     /// Returns the largest timestamp of the remembered batch that has this stamp.
     pub fn remembered_ms(&self, id: TopicIdPartition, stamp: ProducerStamp) -> Option<i64> {
-        let partition = self.partition(id)?;
-        let state = partition.state.lock();
-        let producer = state.replica().log().producers().get(stamp.id)?;
-        let mut batches = producer.batches.iter().filter(|_| producer.epoch == stamp.epoch);
-        let batch = batches.find(|batch| batch.base_sequence == stamp.base_sequence)?;
-        Some(batch.timestamp_ms)
+        super::produce::remembered_ms(&self.partition(id)?.state.lock(), stamp)
     }
 
     /// Appends a batch; see [`Partition::append`].

@@ -9,7 +9,7 @@ use tidelog_fair::Lease;
 use tidelog_log::{Append, BatchToAppend};
 use tidelog_record::Batch;
 use tidelog_replica::{AppendOutcome, AppendRequest, Conditions, IfForgotten};
-use tidelog_types::{ErrorCode, LeaderEpoch, Offset, RecordOffset, Refusal};
+use tidelog_types::{ErrorCode, LeaderEpoch, Offset, ProducerStamp, RecordOffset, Refusal};
 use tokio::time::{Instant, timeout_at};
 
 use super::context::DiskUse;
@@ -53,7 +53,7 @@ pub struct AppendInfo {
     /// The place of each record if the batch's message ids were checked, else empty.
     pub records: Vec<RecordOffset>,
     /// The time that the leader has given the records, in milliseconds since 1970. `None` unless
-    /// the topic has LogAppendTime, and for a duplicate.
+    /// the topic has LogAppendTime.
     pub append_time_ms: Option<i64>,
 }
 
@@ -113,6 +113,14 @@ impl ProduceCompletion {
             }
         }
     }
+}
+
+/// Returns the timestamp of a producer's recent batch with this stamp.
+pub(super) fn remembered_ms(state: &State, stamp: ProducerStamp) -> Option<i64> {
+    let producer = state.replica().log().producers().get(stamp.id)?;
+    let mut batches = producer.batches.iter().filter(|_| producer.epoch == stamp.epoch);
+    let batch = batches.find(|batch| batch.base_sequence == stamp.base_sequence)?;
+    Some(batch.timestamp_ms)
 }
 
 impl Partition {
@@ -208,8 +216,12 @@ impl Partition {
         }
         let now_ms = self.context.hooks.clock().stamp_ms().max(0);
         produce.batch = produce.batch.with_append_time(now_ms);
+        let stamp = produce.batch.info().producer;
         let (mut produced, end) = self.store(state, produce)?;
-        produced.append_time_ms = (!produced.duplicate).then_some(now_ms);
+        produced.append_time_ms = match stamp.filter(|_| produced.duplicate) {
+            Some(stamp) => remembered_ms(state, stamp),
+            None => Some(now_ms),
+        };
         Ok((produced, end))
     }
 

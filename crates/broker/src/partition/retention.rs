@@ -144,7 +144,9 @@ impl ReplicaManager {
         let mut lowest = of_queues;
         if let Some(pressure) = question.groups {
             let needs = of_groups.unwrap_or(Needs::EVERYTHING);
-            match needs.yields_at(pressure, question.until) {
+            let is_queued = question.has_yielding && of_queues < Some(question.until);
+            let yields_at = is_queued.then_some(Pressure::Short);
+            match yields_at.or_else(|| needs.yields_at(pressure, question.until)) {
                 Some(yields_at) => holds.held.lock().insert(id, (question.until, yields_at)),
                 None => holds.held.lock().remove(&id),
             };

@@ -3,10 +3,12 @@
 use std::time::Duration;
 
 use tidelog_cluster::Outcome;
-use tidelog_cluster::proposal::Proposal;
+use tidelog_cluster::command::AlterQueue;
+use tidelog_cluster::proposal::{self, Proposal};
+use tidelog_fair::Party;
 use tidelog_metadata::{Authorize, Metadata, ProposeError};
 use tidelog_types::advice::Explanation;
-use tidelog_types::{ErrorCode, Refusal};
+use tidelog_types::{ErrorCode, QueueId, Refusal};
 
 use super::{Caller, audit};
 
@@ -35,6 +37,14 @@ pub(super) async fn change<A>(
     );
     let changed = metadata.propose_authorized(proposal, &party, again, within);
     audited(line, changed.await)
+}
+
+/// Stores a fact that brokers have seen about a queue. A caller repeats this while it is missing.
+pub(super) async fn note(metadata: &Metadata, queue: QueueId, name: &str, value: String) {
+    let mut command = AlterQueue::of(queue);
+    command.extras.set_notes.insert(name.to_owned(), value);
+    let proposal = proposal::alter_queue(command);
+    let _ = (metadata.propose_authorized(proposal, &Party::Brokers, None, MAX_SPREAD_WAIT)).await;
 }
 
 /// Ends the audit line of a proposal.

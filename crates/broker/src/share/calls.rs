@@ -212,6 +212,15 @@ impl QueueRecord {
         NewRecord::new(timestamp_ms, self.key.as_deref(), self.value.as_deref()).with_headers(headers)
     }
 
+    /// Renames the headers that only brokers may write, in a record from a client.
+    pub fn disown(&mut self) {
+        for (name, value) in &mut self.headers {
+            if let Some(copied) = tidelog_record::copied_name(name.as_bytes(), value.as_deref()) {
+                copied.clone_into(name);
+            }
+        }
+    }
+
     /// Returns the value of the last header with this name, if it is text.
     pub fn header(&self, name: &str) -> Option<&str> {
         let (_, value) = self.headers.iter().rfind(|(own, _)| own == name)?;

@@ -260,7 +260,7 @@ impl Leader {
     }
 
     /// Applies the topic's checks of records. The sender has applied its limit of size.
-    async fn checked(
+    pub(super) async fn checked(
         &self,
         party: &Party,
         partition: TopicIdPartition,

@@ -36,6 +36,13 @@ impl PartitionLeaders {
         self.brokers.leader.replicas.clock().stamp_ms()
     }
 
+    /// Applies a topic's checks to a batch, as its leader would, and stores nothing.
+    pub(crate) async fn check(&self, partition: TopicIdPartition, batch: Batch) -> Result<(), Refusal> {
+        let checking =
+            (self.brokers.leader).checked(&tidelog_fair::Party::Brokers, partition, batch.into_bytes());
+        checking.await.map(drop)
+    }
+
     pub(crate) async fn scan(&self, scan: Scan) -> Result<ScanResult, Refusal> {
         match self.call(scan.leader, Call::Scan(scan), MAX_SCAN_WAIT).await? {
             Answer::Scan(found) => Ok(found),

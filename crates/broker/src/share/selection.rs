@@ -133,7 +133,7 @@ impl Selection {
 fn convert(record: &Record, content: Content, mut copy: impl FnMut(&[u8]) -> Bytes) -> QueueRecord {
     let bare = QueueRecord {
         offset: record.offset,
-        timestamp_ms: (record.timestamp_ms >= 0).then_some(record.timestamp_ms),
+        timestamp_ms: (record.timestamp_ms != -1).then_some(record.timestamp_ms),
         ..QueueRecord::default()
     };
     let len = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);

@@ -463,13 +463,6 @@ impl Producer {
             buffer_memory,
             ..
         } = self.handle.settings;
-        if let Some(timestamp_ms) = record.timestamp_ms.filter(|timestamp_ms| *timestamp_ms < 0) {
-            return Err(Error::invalid(format!(
-                "the record for topic {} has invalid timestamp {timestamp_ms}; use milliseconds since \
-                 1970, or omit it to use the current time",
-                record.topic
-            )));
-        }
         let size = record.size_bytes();
         if size + HEADER_BYTES > max_request_size {
             let message = format!(

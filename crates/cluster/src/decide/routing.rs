@@ -248,6 +248,12 @@ impl Check<'_> {
         let (routing, vhost) = (&self.image.routing, &self.request.vhost);
         let local = vhost.local(name.as_str());
         if let Some(known) = routing.exchange(name) {
+            // An operator may have created a vhost's exchange by its full name.
+            if let Some(first) = known.vhost.as_ref().filter(|first| !first.prefix().is_empty())
+                && self.image.feature_level >= level::SEVENTH
+            {
+                vhost.check_own(first, "exchange", local)?;
+            }
             known.check_equivalent(exchange, vhost, local)?;
             // An exchange that 1.0.0 has stored learns its vhost now.
             if known.vhost.is_none()

@@ -15,6 +15,9 @@ use crate::security::{
 };
 use crate::subscription::is_denied;
 
+/// Number of deleted names that are remembered. It exceeds that of users, which may all have one.
+const MAX_FORMER_USERS: usize = 2 * MAX_ENTRIES;
+
 /// Applies the edits in order. If one is refused, none takes effect.
 pub(super) fn alter(image: &ClusterImage, alter: &AlterSecurity) -> Decision {
     if alter.edits.len() > MAX_EDITS {
@@ -32,6 +35,11 @@ pub(super) fn alter(image: &ClusterImage, alter: &AlterSecurity) -> Decision {
     for edit in &alter.edits {
         edit.validate()?;
         let kept = denies_in_use(image, &draft.security, edit);
+        if let Edit::DeleteUser(name) = edit
+            && image.feature_level >= crate::level::SEVENTH
+        {
+            draft.remember_deletion(name, alter.now_ms)?;
+        }
         draft.apply(edit)?;
         for rule in kept {
             draft.set(Entry::Rule(rule))?;
@@ -138,6 +146,20 @@ impl Draft {
         Ok(())
     }
 
+    fn remember_deletion(&mut self, name: &UserName, now_ms: i64) -> Result<(), Refusal> {
+        if self.security.user(name).is_none() {
+            return Ok(());
+        }
+        let entry = Entry::FormerUser(
+            name.clone(),
+            now_ms.max(self.security.deleted_ms(name).unwrap_or(0)),
+        );
+        if self.security.count_like(&entry.key()) >= MAX_FORMER_USERS {
+            self.remove_all(self.security.oldest_former_user().into_iter().collect());
+        }
+        self.set(entry)
+    }
+
     fn set_password(&mut self, name: &UserName, new: &User) -> Result<(), Refusal> {
         let known = self.security.user(name).ok_or_else(|| no_such_user(name))?;
         let user = new
@@ -177,6 +199,7 @@ impl Draft {
                 "quotas",
                 "remove unused quotas, or set a default quota",
             ),
+            Key::FormerUser(_) => return Ok(()),
             Key::Revocation(_) => (
                 MAX_ENTRIES,
                 "revoked certificates",

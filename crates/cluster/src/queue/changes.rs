@@ -22,8 +22,7 @@ pub fn prepare(
     remove: &mut Vec<String>,
 ) -> Result<QueueSettings, Refusal> {
     // A queue of Kafka's or SQS's clients begins without a hold. Any other has it stored.
-    let is_from_sqs =
-        queue.extras.own_topic.is_some() && queue.declaration().is_none() && !queue.extras.notes.is_empty();
+    let is_from_sqs = queue.extras.notes.contains_key(crate::queue::extras::SQS_NOTE);
     let holds_by_default =
         !queue.follows_members && !is_from_sqs && queue.configs.contains_key(RETENTION_HOLD);
     if holds_by_default

@@ -13,6 +13,8 @@ use crate::routing::{Governance, QueueDeclaration};
 pub const MAX_NOTES_BYTES: usize = 8 * 1024;
 /// The note with a queue's access policy. From level 6, it has a limit of its own.
 pub(crate) const POLICY_NOTE: &str = "sqs.Policy";
+/// A note of every queue that SQS's CreateQueue has made.
+pub(crate) const SQS_NOTE: &str = "sqs.CreatedTimestamp";
 /// The note that marks the queue of a delayed exchange. Clients cannot set it.
 pub const DELAY_NOTE: &str = "holds-delays";
 

@@ -67,6 +67,18 @@ impl RoutingImage {
             .range::<_, ExchangeName>((after.map_or(Unbounded, Excluded), Unbounded))
     }
 
+    /// True if a vhost has an exchange, a binding, a policy or a named memory queue.
+    pub(crate) fn has_vhost(&self, vhost: &Vhost) -> bool {
+        let prefix = vhost.prefix();
+        let mut exchanges = self.exchange_names(Some(ExchangeName::new(prefix.to_owned())));
+        let claimed = (prefix.parse().ok()).and_then(|first| self.claimants.keys_from(first).next());
+        exchanges
+            .next()
+            .is_some_and(|name| name.as_str().starts_with(prefix))
+            || claimed.is_some_and(|name| name.as_str().starts_with(prefix))
+            || self.policies_of(vhost, false).next().is_some()
+    }
+
     /// Returns an entry's stamp, or `None` if the entry is not stored.
     pub fn stamp(&self, key: &Key) -> Option<&Stamp> {
         match key {

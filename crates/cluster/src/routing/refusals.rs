@@ -71,6 +71,18 @@ impl Vhost {
             .with_advice("use the connection and the `exclusive` flag that declared it, or another name")
     }
 
+    /// Refuses to declare a name that the vhost `first` has declared. `kind` is `queue` or
+    /// `exchange`.
+    pub fn check_own(&self, first: &Self, kind: &str, name: &str) -> Result<(), Refusal> {
+        if first.prefix() == self.prefix() {
+            return Ok(());
+        }
+        let other = first.subject(kind, first.local(&[self.prefix(), name].concat()));
+        let text = format!("{} would be the same as {other}", self.subject(kind, name));
+        Err(Refusal::new(ErrorCode::InvalidConfig, text)
+            .with_advice("rename one of them, or declare it passively"))
+    }
+
     pub fn in_exclusive_use(&self, name: &str) -> Refusal {
         let text = format!("{} in exclusive use", self.subject("queue", name));
         Refusal::new(ErrorCode::GroupMaxSizeReached, text)

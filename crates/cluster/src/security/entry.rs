@@ -69,6 +69,8 @@ pub enum Entry {
     Quota(Option<UserName>, Quota),
     /// A revoked certificate, and the end of its validity in milliseconds since 1970.
     Revocation(Digest, i64),
+    /// The time at which a user of this name was last deleted. Older certificates are that user's.
+    FormerUser(UserName, i64),
 }
 
 /// The key of an [`Entry`].
@@ -80,6 +82,7 @@ pub enum Key {
     Rule(Rule),
     Quota(Option<UserName>),
     Revocation(Digest),
+    FormerUser(UserName),
 }
 
 impl Entry {
@@ -92,6 +95,7 @@ impl Entry {
             Self::Rule(rule) => Key::Rule(rule.clone()),
             Self::Quota(user, _) => Key::Quota(user.clone()),
             Self::Revocation(digest, _) => Key::Revocation(*digest),
+            Self::FormerUser(name, _) => Key::FormerUser(name.clone()),
         }
     }
 }

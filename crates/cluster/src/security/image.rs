@@ -24,6 +24,7 @@ pub struct SecurityImage {
     rules: Arc<Rules>,
     quotas: OrdMap<Option<UserName>, Quota>,
     revocations: OrdMap<Digest, i64>,
+    former_users: OrdMap<UserName, i64>,
     /// The entries that expire, by their ends in milliseconds since 1970.
     expiries: OrdSet<(i64, Key)>,
 }
@@ -56,6 +57,18 @@ impl SecurityImage {
     /// True if the certificate with this digest is revoked.
     pub fn is_revoked(&self, digest: &Digest) -> bool {
         self.revocations.contains_key(digest)
+    }
+
+    /// Returns the time at which a user of this name was last deleted.
+    pub fn deleted_ms(&self, name: &UserName) -> Option<i64> {
+        self.former_users.get(name).copied()
+    }
+
+    /// Returns the deleted name to forget first: the oldest that no user has now.
+    pub(crate) fn oldest_former_user(&self) -> Option<Key> {
+        let unused = (self.former_users.iter()).filter(|(name, _)| !self.users.contains_key(*name));
+        let (name, _) = unused.min_by_key(|(_, deleted_ms)| **deleted_ms)?;
+        Some(Key::FormerUser(name.clone()))
     }
 
     /// Returns the quota that applies to a user. A rate that the user lacks comes from the default.
@@ -224,6 +237,7 @@ impl SecurityImage {
             Key::Rule(rule) => self.rules.contains(rule).then(|| Entry::Rule(rule.clone()))?,
             Key::Quota(user) => Entry::Quota(user.clone(), *self.quotas.get(user)?),
             Key::Revocation(digest) => Entry::Revocation(*digest, *self.revocations.get(digest)?),
+            Key::FormerUser(name) => Entry::FormerUser(name.clone(), self.deleted_ms(name)?),
         })
     }
 
@@ -236,6 +250,7 @@ impl SecurityImage {
             Key::Rule(_) => self.rules.len(),
             Key::Quota(_) => self.quotas.len(),
             Key::Revocation(_) => self.revocations.len(),
+            Key::FormerUser(_) => self.former_users.len(),
         }
     }
 
@@ -258,6 +273,7 @@ impl SecurityImage {
                 self.revocations(None)
                     .map(|(digest, end)| Entry::Revocation(*digest, end)),
             )
+            .chain((self.former_users.iter()).map(|(name, at_ms)| Entry::FormerUser(name.clone(), *at_ms)))
     }
 
     /// Adds an entry, or replaces the entry with its key.
@@ -283,6 +299,9 @@ impl SecurityImage {
             Entry::Revocation(digest, expires_ms) => {
                 self.revocations.insert(*digest, *expires_ms);
             }
+            Entry::FormerUser(name, deleted_ms) => {
+                self.former_users.insert(name.clone(), *deleted_ms);
+            }
         }
     }
 
@@ -299,7 +318,7 @@ impl SecurityImage {
                 key.terms.expires_ms
             }
             Entry::Revocation(_, end_ms) => *end_ms,
-            Entry::User(..) | Entry::Rule(_) | Entry::Quota(..) => return,
+            Entry::User(..) | Entry::Rule(_) | Entry::Quota(..) | Entry::FormerUser(..) => return,
         };
         set_member(&mut self.expiries, (end_ms, entry.key()), is_present);
     }
@@ -325,6 +344,9 @@ impl SecurityImage {
             }
             Key::Revocation(digest) => {
                 self.revocations.remove(digest);
+            }
+            Key::FormerUser(name) => {
+                self.former_users.remove(name);
             }
         }
     }

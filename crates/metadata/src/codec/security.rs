@@ -120,6 +120,10 @@ pub(super) fn entry_to(entry: &Entry) -> pb::SecurityRecord {
             stored_bytes: quota.stored_bytes,
         }),
         Entry::Revocation(digest, end_ms) => EntryKind::Revocation(revocation_to(digest, *end_ms)),
+        Entry::FormerUser(name, deleted_ms) => EntryKind::FormerUser(pb::FormerUserRecord {
+            name: name.to_string(),
+            deleted_ms: *deleted_ms,
+        }),
     };
     pb::SecurityRecord { entry: Some(kind) }
 }
@@ -139,6 +143,7 @@ pub(super) fn entry_from(record: pb::SecurityRecord) -> Result<Entry, DecodeErro
             },
         ),
         EntryKind::Revocation(revoked) => Entry::Revocation(digest(&revoked.digest)?, revoked.expires_ms),
+        EntryKind::FormerUser(user) => Entry::FormerUser(name(&user.name)?, user.deleted_ms),
     })
 }
 

@@ -113,6 +113,7 @@ impl StateKey {
             Self::Security(Key::Quota(user)) => [&[0x53][..], user_bytes(user.as_ref())].concat(),
             Self::Security(Key::Revocation(digest)) => [&[0x54][..], &digest.0].concat(),
             Self::Security(Key::AccessKey(id)) => [&[0x55][..], &id.0.to_be_bytes()].concat(),
+            Self::Security(Key::FormerUser(name)) => [&[0x56][..], name.as_str().as_bytes()].concat(),
             Self::Queue(id) => [&[0x60][..], id.as_bytes()].concat(),
             Self::Registry => vec![0x70],
             Self::Schema(id) => [&[0x71][..], &id.0.to_be_bytes()].concat(),

@@ -61,7 +61,7 @@ fn empty_builder_accepts_any_record_but_cannot_build() {
 fn refused_record_leaves_batch_unchanged() {
     let mut builder = BatchBuilder::new(Compression::None);
     builder.append(NewRecord::new(5, None, Some(b"kept"))).unwrap();
-    for timestamp_ms in [-2, i64::MIN, i64::MAX] {
+    for timestamp_ms in [-62_135_596_800_001, i64::MIN, i64::MAX] {
         assert_eq!(
             builder.append(NewRecord::new(timestamp_ms, None, None)),
             Err(BuildError::Timestamp { timestamp_ms })

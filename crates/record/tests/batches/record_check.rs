@@ -147,9 +147,9 @@ fn bad_numbers() -> Vec<Bad> {
             "record 0 of the batch has a malformed offset",
         ),
         invalid(
-            "a record before 1970",
-            of(&[good(0), timed(-2000, 1)]),
-            "record 1 of the batch has invalid timestamp -1000",
+            "a record before the year 1",
+            of(&[good(0), timed(-70_000_000_001_000, 1)]),
+            "record 1 of the batch has invalid timestamp -70000000000000",
         ),
         invalid(
             "a timestamp past the last one",
@@ -439,7 +439,7 @@ fn is_read_in_full(batch: &Batch) -> Result<(), TestCaseError> {
     for record in &records {
         let record = record.map_err(|error| TestCaseError::fail(error.to_string()))?;
         prop_assert_eq!(record.offset.0, count);
-        prop_assert!(record.timestamp_ms >= -1);
+        prop_assert!(record.timestamp_ms >= -62_135_596_800_000);
         prop_assert!(record.headers().count() <= records.payload().len());
         max_timestamp_ms = max_timestamp_ms.max(record.timestamp_ms);
         count += 1;

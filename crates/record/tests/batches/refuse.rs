@@ -230,10 +230,11 @@ fn producer_fields_must_be_consistent() {
 }
 
 #[test]
-fn no_record_is_older_than_1970() {
+fn no_record_is_older_than_the_year_1() {
+    let first_ms = -62_135_596_800_001_i64;
     let batch = small(2);
-    let error = refused(with(&batch, craft::FIRST_TIMESTAMP, &(-2_i64).to_be_bytes()));
-    assert_eq!(error, BatchError::FirstTimestamp { first_ms: -2 });
+    let error = refused(with(&batch, craft::FIRST_TIMESTAMP, &first_ms.to_be_bytes()));
+    assert_eq!(error, BatchError::FirstTimestamp { first_ms });
     assert_eq!(error.code(), ErrorCode::InvalidRecord);
     let mut untimed = BatchBuilder::new(Compression::None);
     untimed.append(NewRecord::new(-1, None, None)).unwrap();

@@ -13,7 +13,7 @@ use crate::ids::Span;
 use crate::labels::Labels;
 use crate::limits::STEP_ENTRIES;
 use crate::partition::Job;
-use crate::record::{DeadCause, Disposition, Duty, State, Visibility};
+use crate::record::{DeadCause, Disposition, Duty, REDRIVEN, State, Visibility};
 
 /// Maximum number of records that one job copies.
 const COPIES_PER_JOB: usize = 200;
@@ -227,12 +227,23 @@ impl<'a> Builder<'a> {
             let open = self.list(id).within(Span::of(offset));
             if open.first().is_none_or(|(_, state)| state.dead.is_some()) {
                 self.revive(id, Span::of(offset), labels);
+                if partition.is_some_and(|own| own.endings(offset).next().is_none()) {
+                    self.mark_redriven(id, Span::of(offset));
+                }
             } else {
                 // A deposed coordinator must not confirm that the record is open.
                 self.set_bounds(id, bounds);
             }
         }
         failures
+    }
+
+    /// Makes the partition remember the end of a record whose death it has forgotten.
+    fn mark_redriven(&mut self, id: TopicIdPartition, span: Span) {
+        for (span, state) in self.list(id).within(span) {
+            let reason = Some(REDRIVEN.into());
+            self.list(id).set(span, Some(State { reason, ..state }));
+        }
     }
 
     fn revive(&mut self, id: TopicIdPartition, span: Span, labels: Labels) {
@@ -279,6 +290,7 @@ impl<'a> Builder<'a> {
                     duty: state.duty,
                     reason: state.dead_reason()?,
                     labels: state.labels,
+                    died_ms: state.visible.at_ms,
                 })
             });
         // Copies that cannot be noted would be made again and again, so a write comes first.
@@ -320,7 +332,7 @@ impl<'a> Builder<'a> {
             match result {
                 CopyResult::Written(index, at) => self.finish(id, span, &state, Exit::Topic(index, at)),
                 CopyResult::Forwarded => self.finish(id, span, &state, Exit::Exchange),
-                CopyResult::Dropped(DropReason::NoRoute | DropReason::TargetFull)
+                CopyResult::Dropped(DropReason::NoRoute | DropReason::TargetFull | DropReason::Circle)
                     if self.context.at.is_level_seven =>
                 {
                     let duty = Duty::Keep;

@@ -240,7 +240,7 @@ impl<'a> Builder<'a> {
             Exit::Drop(_) => Disposition::Discarded,
         };
         let earlier = &self.context.queue.partitions[&partition].finished;
-        let was_redriven = earlier.range(span.first..=span.last).next().is_some();
+        let was_redriven = state.reason.is_some() || earlier.range(span.first..=span.last).next().is_some();
         if state.deliveries > 1 || state.dead.is_some() || was_redriven {
             let finished = FinishedEntry {
                 first: span.first,
@@ -306,7 +306,8 @@ impl<'a> Builder<'a> {
         self.decision
     }
 
-    /// Stores finished entries, and forgets those with the lowest offsets to make room.
+    /// Stores finished entries, and forgets the oldest to make room. A redriven record has a low
+    /// offset, and a second copy of its letter may come next.
     fn remember(&mut self, partition: TopicIdPartition, mut new: BTreeMap<Offset, FinishedEntry>) {
         let limit = self.context.at.limits.finished_entries;
         while new.len() > limit {
@@ -315,8 +316,17 @@ impl<'a> Builder<'a> {
         let old = &self.context.queue.partitions[&partition].finished;
         let added = new.keys().filter(|last| !old.contains_key(last)).count();
         let surplus = (old.len() + added).saturating_sub(limit);
-        for last in old.keys().filter(|last| !new.contains_key(last)).take(surplus) {
-            self.record(partition, Change::Finished(*last, None));
+        let others = old.iter().filter(|(last, _)| !new.contains_key(last));
+        let mut oldest: Vec<_> = others
+            .take_while(|_| surplus > 0)
+            .map(|(last, one)| (one.at_ms, *last))
+            .collect();
+        if surplus < oldest.len() {
+            oldest.select_nth_unstable(surplus);
+            oldest.truncate(surplus);
+        }
+        for (_, last) in oldest {
+            self.record(partition, Change::Finished(last, None));
         }
         for (last, finished) in new {
             self.record(partition, Change::Finished(last, Some(finished)));

@@ -321,6 +321,43 @@ fn second_copy_of_a_dead_letter_opens_no_accepted_record() {
 }
 
 #[test]
+fn redriven_record_is_remembered_although_its_death_was_forgotten() {
+    let settings = QueueSettings {
+        dead_letter_topic: "dead".parse().ok(),
+        ..QueueSettings::default()
+    };
+    let limits = Limits {
+        finished_entries: 2,
+        ..Limits::default()
+    };
+    let mut rig = Rig::with_limits(settings, limits, 5);
+    let kill = |rig: &mut Rig, offset| {
+        rig.pass(SECOND);
+        let got = rig.receive(1, 1);
+        assert!(rig.ack(&got, offset, REJECT));
+        let job = rig.copies.take().unwrap().job;
+        let written = CopyResult::Written(PartitionIndex(0), Offset(offset));
+        rig.submit(Command::DeadLettersWritten {
+            place: place(),
+            job,
+            copies: vec![(Offset(offset), written)],
+            error: None,
+        });
+    };
+    for offset in 0..4 {
+        kill(&mut rig, offset);
+    }
+    let reopen = Request::Reopen(vec![(place().partition, Offset(0), Labels::default())]);
+    assert_eq!(rig.call(reopen.clone()), Reply::Acknowledged(Vec::new()));
+    rig.pass(SECOND);
+    let got = rig.receive(1, 1);
+    assert!(rig.ack(&got, 0, Outcome::Accept));
+    kill(&mut rig, 4);
+    let reply = rig.call(reopen);
+    assert_matches!(&reply, Reply::Acknowledged(all) if all.len() == 1);
+}
+
+#[test]
 fn backoff_follows_the_end_of_a_lock_and_keeps_the_receipt() {
     let backoff = 200 * SECOND;
     let mut rig = Rig::new(

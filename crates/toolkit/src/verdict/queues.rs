@@ -74,22 +74,7 @@ pub async fn findings(admin: &Admin, queues: &[QueueSummary]) -> Vec<HealthFindi
         .take(MAX_LOOKS)
         .map(|queue| standstill(admin, queue, now_ms));
     found.extend(all(looks.collect()).await.into_iter().flatten());
-    let early = queues.iter().filter_map(|queue| {
-        let lead_ms = queue.oldest_timestamp_ms?.saturating_sub(now_ms);
-        (lead_ms >= OLD_BACKLOG_MS).then(|| late_timer(admin, queue, lead_ms))
-    });
-    found.extend(all(early.take(MAX_LOOKS).collect()).await.into_iter().flatten());
     found
-}
-
-/// Reports a queue that only passes its messages on, if their timestamps lie in the future.
-async fn late_timer(admin: &Admin, queue: &QueueSummary, lead_ms: i64) -> Option<HealthFinding> {
-    only_delays(&admin.tools().describe_queue(&queue.name).await.ok()?).then_some(())?;
-    let (name, lead) = (&queue.name, rough_duration(lead_ms));
-    let effect =
-        format!("its oldest record's timestamp is {lead} ahead, so the record goes on that much later");
-    let action = "check the clocks, and wait, or receive its messages and send them again";
-    Some(stands(name, &effect, action))
 }
 
 /// Returns the age of an old backlog. Beside delayed records, the oldest may be one of those.

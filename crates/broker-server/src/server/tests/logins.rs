@@ -186,6 +186,31 @@ async fn streams_end_with_their_credential() {
     renewed.expect_cut_off().await;
 }
 
+#[tokio::test]
+async fn certificate_ends_with_its_user() {
+    let broker = SecureBroker::start().await;
+    broker.create_user("ada").await;
+    let mut yesterday = Validity::days(1);
+    yesterday.from -= Duration::from_hours(24);
+    let old = broker.channel(&issue(
+        &broker.folder,
+        &Holder::User("ada".parse().unwrap()),
+        yesterday,
+    ));
+    assert_eq!(describe(&old, None).await.0, Code::Ok);
+    broker.alter(Change::DeleteUser("ada".to_owned())).await;
+    broker.create_user("ada").await;
+    let (code, text) = describe(&old, None).await;
+    assert!(
+        code == Code::Unauthenticated && text.contains("earlier user ada"),
+        "{text}"
+    );
+    assert_eq!(
+        describe(&broker.channel(&broker.certify("ada")), None).await.0,
+        Code::Ok
+    );
+}
+
 async fn revoked_token_is_refused_on_its_connection() -> bool {
     let broker = SecureBroker::start().await;
     broker.create_user("ada").await;

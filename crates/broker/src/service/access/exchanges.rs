@@ -10,7 +10,7 @@ use tidelog_cluster::routing::{
 use tidelog_cluster::security::Operation;
 use tidelog_cluster::subscription::queues_behind;
 use tidelog_cluster::{ClusterImage, level};
-use tidelog_types::{Refusal, UserName};
+use tidelog_types::{ErrorCode, Refusal, UserName};
 
 use super::authorizer::{Right, SecurityMode};
 use super::caller::Caller;
@@ -40,6 +40,11 @@ impl Caller {
             Need::Login => self.authorize_any_user(),
             Need::Name(name) => self.authorize_topic_name(Operation::Write, name),
             Need::Topic(topic) => self.authorize_by_id(Operation::Write, topic),
+            Need::Exemption(user) if self.applies_rules_to(user) => Err(Refusal::new(
+                ErrorCode::TopicAuthorizationFailed,
+                "the binding is denied",
+            )),
+            Need::Exemption(_) => Ok(()),
         }
     }
 

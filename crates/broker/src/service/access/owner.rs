@@ -79,7 +79,7 @@ impl CopyRights for Authorizer {
             self.check_owner(owner, read, target)?;
             authorize_dead_letters(&image, to, &|need| {
                 let right = match need {
-                    Need::Login => Right::Login,
+                    Need::Login | Need::Exemption(_) => Right::Login,
                     Need::Name(name) => Right::Topic(Operation::Write, name),
                     Need::Topic(topic) => Right::Topic(Operation::Write, topic.name.as_str()),
                 };

@@ -124,6 +124,7 @@ impl SnsTopic {
 #[derive(Clone)]
 pub struct Outlet {
     pub topic: SnsTopic,
+    caller: Caller,
 }
 
 /// The subscriptions that take one message.
@@ -134,8 +135,10 @@ pub struct Subscribers {
 
 impl Outlet {
     pub fn subscribers(&self, message: &mut Matcher<'_>) -> Subscribers {
-        let topic = self.topic.clone();
-        let takers = route::subscribers(&topic.image, &topic.name, message);
+        let (topic, caller) = (self.topic.clone(), &self.caller);
+        let takers = route::subscribers(&topic.image, &topic.name, message, &|need| {
+            caller.authorize_publish(need)
+        });
         Subscribers { topic, takers }
     }
 }
@@ -173,6 +176,7 @@ impl ExchangeService {
         }
         Ok(Outlet {
             topic: self.sns_topic(caller, Operation::Write, name)?,
+            caller: caller.clone(),
         })
     }
 

@@ -135,16 +135,10 @@ impl ExchangeService {
             Box::pin(queues.make_way(caller, old, declaration)).await?;
         }
         if let Some(queue) = self.look_up(caller, vhost, name, operation)? {
-            queue.check_declaration(declaration)?;
-            if let Some(first) = queue
-                .declaration()
-                .filter(|first| first.vhost.prefix() != vhost.prefix())
-            {
-                let (name, other) = (&queue.name, &first.vhost);
-                tracing::warn!(
-                    "\"{name}\" is one queue for the vhosts '{other}' and '{vhost}'; if they need two, rename one"
-                );
+            if let Some(first) = queue.declaration() {
+                vhost.check_own(&first.vhost, "queue", name)?;
             }
+            queue.check_declaration(declaration)?;
             if queue.lacks_strategy_of(declaration) && queues.image().feature_level >= SIXTH {
                 Box::pin(self.keep_letters(caller, &queue)).await?;
             }

@@ -118,6 +118,13 @@ impl<L: StateLog> GroupService<L> {
         }
         let failures = rights::take_unreadable(caller, &mut offsets, |one| (&one.topic, one.partition));
         let is_empty = offsets.is_empty();
+        if let Some(rounds) = &self.rounds {
+            let image = self.image();
+            let topics = offsets
+                .iter()
+                .filter_map(|one| Some(image.topic_by_name(&one.topic)?.id));
+            rounds.keep_topics(topics.collect()).await;
+        }
         let mut deed = None;
         let is_alone = member.is_none() && !is_empty;
         if let Some(rounds) = self.rounds.as_ref().filter(|_| is_alone && permit.is_none()) {

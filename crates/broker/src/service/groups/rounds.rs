@@ -10,8 +10,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt as _;
+use futures::future::join_all;
 use parking_lot::Mutex;
 use tidelog_cluster::level::SEVENTH;
+use tidelog_cluster::own_topic::{GROUP_NOTE, endangering};
 use tidelog_group::assigners::Assigners;
 use tidelog_group::beginnings::Beginnings;
 use tidelog_group::holds::{Pause, give_way};
@@ -20,7 +22,7 @@ use tidelog_group::stale::{Kind, StalePosition, StalePositions, Visit};
 use tidelog_group::starts::{Reader, TURN_TIME};
 use tidelog_group::{Observation, OffsetToCommit};
 use tidelog_metadata::Metadata;
-use tidelog_types::{GroupId, Isolation, Offset, Refusal, TopicIdPartition};
+use tidelog_types::{GroupId, Isolation, Offset, Refusal, TopicId, TopicIdPartition};
 use tokio::sync::Notify;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
@@ -31,6 +33,7 @@ use crate::metrics::GroupStats;
 use crate::partition::ReplicaManager;
 use crate::service::Caller;
 use crate::service::access::authorizer::Authorizer;
+use crate::service::change::note;
 use crate::service::log::leaders::Leaders;
 use crate::share::brokers::Brokers;
 use crate::share::dispatcher::Dispatcher;
@@ -213,6 +216,17 @@ impl GroupRounds {
         if self.has_positions() {
             let now = self.started.elapsed();
             self.assigners.lock().expect(group, reader, partitions, now);
+        }
+    }
+
+    /// Lets these topics, which a group reads, outlast their temporary queues.
+    pub(super) async fn keep_topics(&self, topics: BTreeSet<TopicId>) {
+        let image = self.metadata.image();
+        let queues = topics.into_iter().filter_map(|topic| endangering(&image, topic));
+        let queues: Vec<_> = queues.take(MAX_WRITES).collect();
+        if !queues.is_empty() {
+            let keep = |queue| note(&self.metadata, queue, GROUP_NOTE, String::new());
+            join_all(queues.into_iter().map(keep).map(Box::pin)).await;
         }
     }
 
@@ -405,11 +419,13 @@ impl GroupRounds {
         let groups = self.groups.positions(self.now_ms()).await;
         // Taken after the positions, this has every raise that they show.
         let raised = std::mem::take(&mut *self.raised.lock());
-        let partitions = groups
+        let partitions: BTreeSet<_> = groups
             .iter()
             .flat_map(GroupPositions::partitions)
             .map(|one| one.id)
             .collect();
+        self.keep_topics(partitions.iter().map(|id| id.topic_id).collect())
+            .await;
         let (logs, now_ms) = (self.logs(&partitions).await, self.now_ms());
         {
             let mut known = self.log_starts.lock();

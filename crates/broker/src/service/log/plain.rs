@@ -31,7 +31,7 @@ impl PlainRecords {
             let headers = record.headers.iter();
             message_id(headers.map(|(name, value)| (name.as_bytes(), value.as_deref()))).is_some()
         };
-        self.producer.is_none() && self.records.iter().any(has_id)
+        self.records.iter().any(has_id)
     }
 
     /// Returns the approximate size of the batch that these records make.
@@ -78,7 +78,7 @@ pub(super) fn build(plain: &PlainRecords, max_bytes: u32, now_ms: i64) -> Result
             record.value.as_deref(),
         )
         .with_headers(record.headers.iter().map(|(key, value)| HeaderRef {
-            key: copied_name(key.as_bytes()).unwrap_or(key),
+            key: copied_name(key.as_bytes(), value.as_deref()).unwrap_or(key),
             value: value.as_deref(),
         }));
         if !builder.would_fit(&new, max_bytes as usize) {
@@ -99,8 +99,7 @@ pub(super) fn build(plain: &PlainRecords, max_bytes: u32, now_ms: i64) -> Result
         builder.append(new)?;
     }
     let batch = builder.build(plain.producer)?;
-    // Apply the same checks as for a client's batch. For example, a timestamp before 1970 is
-    // refused here too.
+    // Apply the same checks as for a client's batch.
     Ok(Batch::from_producer(batch.into_bytes(), max_bytes)?)
 }
 

@@ -12,8 +12,8 @@ use tidelog_record::Batch;
 use tidelog_replica::{Conditions, IfForgotten, Permit};
 use tidelog_transaction::Join;
 use tidelog_types::{
-    BatchKind, ErrorCode, LeaderEpoch, Offset, PartitionIndex, ProducerIdentity, Refusal, Sequence,
-    TransactionalId,
+    BatchKind, ErrorCode, LeaderEpoch, MESSAGE_ID_HEADER, Offset, PartitionIndex, ProducerIdentity, Refusal,
+    Sequence, TransactionalId,
 };
 
 use super::plain::PlainRecords;
@@ -81,7 +81,7 @@ pub enum ProduceData {
     /// header is corrected.
     Batch(Bytes),
     /// Records from which this broker builds a batch. A topic with a window for message ids leaves
-    /// out duplicates, unless the records have a producer.
+    /// out duplicates, and refuses ids if the records have a producer.
     Records(PlainRecords),
     /// Records that are refused unless duplicates can be left out: each needs a message id, and
     /// the topic a window.
@@ -246,9 +246,9 @@ impl LogService {
         caller.check_storage()?;
         let (max_bytes, validator) = (target.topic.configs.max_message_bytes(), &self.shared.validator);
         let needs_ids = matches!(produce.data, ProduceData::Once(_));
+        let has_window = !target.topic.configs.message_id_window().is_zero();
         let checks_ids = needs_ids
-            || matches!(&produce.data, ProduceData::Records(records)
-                if !target.topic.configs.message_id_window().is_zero() && records.has_ids());
+            || matches!(&produce.data, ProduceData::Records(records) if has_window && records.has_ids());
         let (party, data) = (&caller.party(), produce.data);
         let is_built = !matches!(data, ProduceData::Batch(_));
         let now_ms = if is_built {
@@ -269,6 +269,14 @@ impl LogService {
         } else {
             validator.check(party, &target.topic, batch, began.into()).await?
         };
+        let is_unchecked = if is_built {
+            checks_ids && batch.info().producer.is_some()
+        } else {
+            batch.has_ids()
+        };
+        if has_window && is_unchecked {
+            return Err(unchecked_ids(&target));
+        }
         if batch.info().kind == BatchKind::Transactional {
             check_transactional(is_in_transaction, acks)?;
         }
@@ -392,6 +400,17 @@ impl LogService {
                 .is_some()
         }
     }
+}
+
+/// A client's batch keeps its offsets and sequence numbers, so no duplicate can be left out of it.
+fn unchecked_ids(target: &Target) -> Refusal {
+    let text = format!(
+        "topic {} stores each message id once, but cannot check the ids of this producer",
+        target.topic.name
+    );
+    Refusal::new(ErrorCode::InvalidRecord, text).with_advice(format!(
+        "remove the header {MESSAGE_ID_HEADER}, or use `send_once`, `tidelog produce --id-header` or the HTTP API"
+    ))
 }
 
 fn check_transactional(is_in_transaction: bool, acks: Acks) -> Result<(), Refusal> {

@@ -367,6 +367,14 @@ impl Logins {
             }
             Credential::Certificate => {
                 self.check_started()?;
+                let issued_ms = login.certificate.as_ref().map(|own| own.issued_ms);
+                if user.is_some() && issued_ms < security.deleted_ms(&login.user) {
+                    let name = &login.user;
+                    return Err(LoginError::Certificate(format!(
+                        "was made for an earlier user {name}, which was deleted; make a new one with \
+                         `tidelog cert --user {name}`"
+                    )));
+                }
                 user.map(|_| ()).ok_or_else(|| {
                     let name = &login.user;
                     LoginError::Certificate(format!(

@@ -61,12 +61,13 @@ impl Publisher {
         message: &impl CopyFormat,
     ) -> Result<CopyCounts, Refusal> {
         let image = &topic.image;
-        for queue in &takers.unfiltered {
-            self.warn(
-                topic,
-                *queue,
-                &"its filter policy takes too many steps, so it gets the message unfiltered",
-            );
+        let redrive_of =
+            |one: &Subscription| one.redrive_queue().filter(|id| image.live_queue(*id).is_some());
+        let is_undecided = |one: &Subscription| takers.unfiltered.contains(&one.queue);
+        if let Some(one) = (takers.all.iter()).find(|one| is_undecided(one) && redrive_of(one).is_none()) {
+            let refusal = undecided(caller, topic, one.queue);
+            self.warn(topic, one.queue, &refusal);
+            return Err(refusal);
         }
         self.await_leaders(topic, &takers.all).await?;
         // A full queue can fail every retry, and the others would get a duplicate from each.
@@ -77,10 +78,15 @@ impl Publisher {
         let waves: (Vec<_>, Vec<_>) = takers.all.iter().partition(may_be_full);
         let (mut redriven, mut dropped) = (0, Vec::new());
         for wave in <[_; 2]>::from(waves) {
-            let receivers = wave.iter().map(|one| (one.queue, one.is_raw())).collect();
-            let first = self.store(caller, image, receivers, message).await?;
+            let (open, decided): (Vec<&Arc<Subscription>>, Vec<_>) =
+                wave.iter().partition(|one| is_undecided(one));
+            let receivers = decided.iter().map(|one| (one.queue, one.is_raw())).collect();
+            let mut first = self.store(caller, image, receivers, message).await?;
+            first.extend(
+                (open.iter()).map(|one| ((one.queue, one.is_raw()), undecided(caller, topic, one.queue))),
+            );
             let refused = wave.iter().filter_map(|one| {
-                let redrive = one.redrive_queue().filter(|id| image.live_queue(*id).is_some());
+                let redrive = redrive_of(one);
                 let refusal = first.get(&(one.queue, one.is_raw()))?;
                 Some((one.queue, refusal, redrive.map(|id| (id, one.is_raw()))))
             });
@@ -222,13 +228,25 @@ fn lasting(verdict: Verdict) -> Result<Refusal, Refusal> {
     }
 }
 
-/// The queue's owner has chosen to refuse publishers rather than to lose messages.
-fn full(caller: &Caller, topic: &SnsTopic, id: QueueId) -> Refusal {
+fn subject(caller: &Caller, topic: &SnsTopic, id: QueueId) -> String {
     let queue = topic.image.queues.get(&id).filter(|_| topic.shows(caller, id));
-    let subject = queue.map_or_else(
+    queue.map_or_else(
         || "a subscribed queue".to_owned(),
         |queue| format!("the subscribed queue \"{}\"", queue.name),
-    );
+    )
+}
+
+/// Neither a copy nor its absence is known to be right.
+fn undecided(caller: &Caller, topic: &SnsTopic, id: QueueId) -> Refusal {
+    let subject = subject(caller, topic, id);
+    let text = format!("the filter policy of {subject} needs too many comparisons for this message");
+    Refusal::new(ErrorCode::InvalidRequest, text)
+        .with_advice("send a smaller message, simplify that policy, or give its subscription a RedrivePolicy")
+}
+
+/// The queue's owner has chosen to refuse publishers rather than to lose messages.
+fn full(caller: &Caller, topic: &SnsTopic, id: QueueId) -> Refusal {
+    let subject = subject(caller, topic, id);
     Refusal::new(
         FULL,
         format!("{subject} or its redrive queue is at its maximum length"),

@@ -110,8 +110,9 @@ pub(super) struct Letters {
     debts: Mutex<Debts>,
 }
 
-/// A dead record. It has its timestamp, because a recovery can give its offset to another.
-type Original = (Place, Offset, Option<i64>);
+/// A record's death, with its time and deliveries, because a redriven record can die again. It has
+/// the record's timestamp, because a recovery can give its offset to another.
+type Original = (Place, Offset, Option<i64>, (i64, u32));
 
 /// The destinations that still lack a dead record. While one queue refuses it, the others must not
 /// get it with every attempt. Forgetting an entry costs only duplicates.
@@ -249,7 +250,12 @@ impl Letters {
         let (mut outcomes, mut pending, mut pacer) = (Outcomes::new(), Vec::new(), Pacer::start());
         for (record, letter) in records {
             pacer.pause().await;
-            let original = (place, record.offset, record.timestamp_ms);
+            let original = (
+                place,
+                record.offset,
+                record.timestamp_ms,
+                (letter.died_ms, letter.deliveries),
+            );
             match self.address((&owner, queue), record, letter.cause) {
                 Ok((record, (mut route, reason))) => {
                     if let Some(lacking) = self.debts.lock().take(original) {

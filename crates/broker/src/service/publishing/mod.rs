@@ -44,7 +44,7 @@ use crate::service::queues::QueueService;
 pub use crate::share::calls::Reception;
 pub use crate::share::dead_letters::{next_trail, strip};
 pub use crate::share::mailboxes::{Mailbox, MailboxGuard, Mailboxes};
-pub use tidelog_record::TRAIL_HEADER;
+pub use tidelog_record::{TRAIL_HEADER, UNVERIFIED_HEADER};
 
 impl Publisher {
     /// Starts the publisher of one broker, which also serves its queues' dead-letter exchanges.

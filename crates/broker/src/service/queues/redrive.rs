@@ -488,13 +488,19 @@ impl Run<'_> {
         };
         dead_letters::strip(&mut record);
         let fits = dead_letters::fits((self.queue, topic), &record, self.service.now_ms());
-        if !fits || self.request.is_preview {
-            return Ok(fits);
+        if !fits {
+            return Ok(false);
         }
-        if let Some(meter) = self.caller.meter(Direction::Produce) {
+        let is_preview = self.request.is_preview;
+        if let Some(meter) = self.caller.meter(Direction::Produce).filter(|_| !is_preview) {
             meter.admit_produce(record.content_bytes(), false).await;
         }
-        let publish = |batch| leaders.publish_each(to, batch);
+        let publish = |batch| async move {
+            if is_preview {
+                return leaders.check(to, batch).await.map(|()| vec![Offset::ZERO]);
+            }
+            leaders.publish_each(to, batch).await
+        };
         let (results, error) =
             dead_letters::publish_all(topic, &[&record], self.service.now_ms(), publish).await;
         // A record that the topic cannot take stays a dead letter, and holds up no other.

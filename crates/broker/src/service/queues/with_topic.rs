@@ -21,7 +21,7 @@ use uuid::Uuid;
 use super::manage::{NewQueue, TopicNeeds, authorize_settings, own_dead_letters, start_at_letters};
 use super::{QueueService, invalid, topics_of};
 use crate::service::access::Operation;
-use crate::service::change::change;
+use crate::service::change::{change, note};
 use crate::service::topics::{ConfigChanges, NewTopic};
 use crate::service::{Caller, TopicRef};
 
@@ -148,12 +148,16 @@ impl QueueService {
                 .await
                 .map(|()| (id, image.index));
         }
-        let existing = image.topic_by_name(&topic_name);
+        let (existing, is_declared) = (image.topic_by_name(&topic_name), declaration.is_some());
         let topics: &[_] = existing.map_or(&[], std::slice::from_ref);
         let authorize = || {
             caller.authorize_group(Operation::AlterConfigs, &name)?;
             caller.authorize(Operation::Read, &topic_name)?;
-            authorize_settings(caller, &name, topics, &settings)?;
+            // A topic that has outlasted its queue must not cost a client its right to declare that.
+            let is_left = existing.is_some_and(|topic| topic.configs.was_held())
+                && is_declared
+                && caller.may(Operation::Create, &topic_name);
+            authorize_settings(caller, &name, if is_left { &[] } else { topics }, &settings)?;
             existing.map_or_else(|| caller.authorize(Operation::Create, &topic_name), |_| Ok(()))
         };
         authorize()?;
@@ -164,7 +168,6 @@ impl QueueService {
             return Err(queue_exists(&name));
         }
         self.check_new_name(&name).await?;
-        let is_declared = declaration.is_some();
         let mut extras = NewExtras {
             topic: None,
             notes: new.notes,
@@ -249,6 +252,11 @@ impl QueueService {
             return Ok(());
         }
         self.await_start(queue.id, name, Instant::now() + within).await
+    }
+
+    /// Stores a front end's own fact about a queue, if the metadata can be changed now.
+    pub async fn note(&self, queue: QueueId, name: &str, value: String) {
+        note(&self.shared.metadata, queue, name, value).await;
     }
 
     /// Changes a queue and its topic. After an error, one of the two may have changed.

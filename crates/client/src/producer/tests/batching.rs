@@ -240,7 +240,10 @@ async fn unsendable_record_is_refused_immediately() {
         .await
         .unwrap_err();
     assert_eq!(error.kind(), ErrorKind::InvalidArgument);
-    let error = producer.send(record("x").timestamp_ms(-5)).await.unwrap_err();
+    let error = producer
+        .send(record("x").timestamp_ms(i64::MIN))
+        .await
+        .unwrap_err();
     assert_eq!(error.kind(), ErrorKind::InvalidArgument);
     let error = producer.send(Record::to("nowhere").value("x")).await.unwrap_err();
     assert_eq!(error.code(), Some(ErrorCode::UnknownTopicOrPartition));

@@ -6,8 +6,8 @@ use tidelog_types::{AccessKeyId, ErrorCode, UserName};
 
 use crate::command::{AlterSecurity, Command};
 use crate::security::{
-    AccessKey, Digest, Edit, ImportedHash, ImportedPassword, MAX_EDITS, MAX_ENTRIES, MAX_RULES, Mechanism,
-    Operation, Rate, Resource, Rule, Token, User, Verifier,
+    AccessKey, Digest, Edit, Entry, ImportedHash, ImportedPassword, MAX_EDITS, MAX_ENTRIES, MAX_RULES,
+    Mechanism, Operation, Rate, Resource, Rule, Token, User, Verifier,
 };
 use crate::{Change, ClusterImage, FeatureLevel, MetadataIndex, decide, testing};
 
@@ -147,8 +147,9 @@ fn edit_of_one_verifier_or_rate_keeps_the_other() {
 #[test]
 fn deleted_user_takes_only_its_own_entries() {
     let mut image = populated();
-    assert_eq!(alter(&mut image, 0, &[Edit::DeleteUser(name("ada"))]), Ok(5));
+    assert_eq!(alter(&mut image, 0, &[Edit::DeleteUser(name("ada"))]), Ok(6));
     let mut expected = testing::image(1, &[]);
+    Arc::make_mut(&mut expected.security).set(&Entry::FormerUser(name("ada"), 0));
     alter(&mut expected, 0, &everything("adam", 20)).unwrap();
     alter(&mut expected, 0, &everything("ada", 10)[5..]).unwrap();
     assert_eq!(image.security, expected.security);

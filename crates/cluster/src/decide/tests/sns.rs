@@ -54,7 +54,7 @@ impl Log {
     fn takers(&self, store: &str) -> Vec<QueueId> {
         let body = format!(r#"{{"store":"{store}"}}"#);
         let mut message = Matcher::new(&body, Vec::new(), 100_000);
-        let all = route::subscribers(&self.image, &named("placed"), &mut message);
+        let all = route::subscribers(&self.image, &named("placed"), &mut message, &|_| Ok(()));
         all.all.iter().map(|one| one.queue).collect()
     }
 }
@@ -108,7 +108,7 @@ fn costly_filter_pays_for_its_memory_and_takes_no_steps_of_others() {
     }
     let body = format!(r#"{{"store":[{}"north"]}}"#, r#""xaxb","#.repeat(50));
     let mut message = Matcher::new(&body, Vec::new(), 10_000);
-    let takers = route::subscribers(&log.image, &named("placed"), &mut message);
+    let takers = route::subscribers(&log.image, &named("placed"), &mut message, &|_| Ok(()));
     let all: Vec<_> = takers.all.iter().map(|one| one.queue).collect();
     assert_eq!(
         (all, takers.unfiltered),
@@ -152,6 +152,23 @@ fn denied_reader_is_barred_from_the_queue_and_its_redrive_queue() {
     assert_eq!(barred(&log.image), [Some(named("placed")), Some(named("placed"))]);
     let behind = queues_behind(&log.image, Destination::Exchange(named("placed")));
     assert_eq!(behind, [queue, dead].into());
+
+    // A broker of 1.1.0 knows no bar, so the queue must get nothing while one may run.
+    let creator = request(log.subscription_edit(queue, &terms)).user.unwrap();
+    let deny = security::Edit::AddRule(Rule {
+        permission: Permission::Deny,
+        ..Rule::allow(&creator, Operation::Read, Resource::Topic("placed"))
+    });
+    super::security::alter(&mut log.image, 0, &[deny]).unwrap();
+    let copies = [level::SIXTH, level::SEVENTH].map(|level| {
+        log.image.feature_level = level;
+        let mut message = Matcher::new("", Vec::new(), 100);
+        let denied = |_: route::Need<'_>| Err(Vhost::default().no_queue(""));
+        route::subscribers(&log.image, &named("placed"), &mut message, &denied)
+            .all
+            .len()
+    });
+    assert_eq!(copies, [0, 1]);
 }
 
 #[test]
