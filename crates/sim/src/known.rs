@@ -17,7 +17,7 @@ use crate::recorder::FailureKind::Invariant as By;
     clippy::unreadable_literal,
     reason = "seeds are written as the simulation prints and takes them"
 )]
-pub const KNOWN: [(Mutant, u64, FailureKind); 143] = [
+pub const KNOWN: [(Mutant, u64, FailureKind); 144] = [
     (Mutant::AcknowledgeBeforeSync, 0, By(Invariant::P18)),
     (Mutant::CountUnsyncedLeader, 0, By(Invariant::P18)),
     (Mutant::ResumeOldEpoch, 0, By(Invariant::P20)),

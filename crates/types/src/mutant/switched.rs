@@ -28,7 +28,7 @@ pub fn switch_everywhere(mutant: Mutant) {
 
 impl Mutant {
     /// All defined mutants.
-    pub const ALL: [Self; 194] = [
+    pub const ALL: [Self; 195] = [
         Self::AcknowledgeBeforeSync,
         Self::CountUnsyncedLeader,
         Self::ResumeOldEpoch,
