@@ -11,7 +11,18 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from .outcome import Difference
-from .steps import SHORT_MS, Consume, Declare, Delete, Get, Publish, Settle, Step, Stop
+from .steps import (
+    SHORT_MS,
+    Consume,
+    Declare,
+    Delete,
+    Get,
+    Govern,
+    Publish,
+    Settle,
+    Step,
+    Stop,
+)
 from .topology import Topology
 
 MANUAL = Path(__file__).parents[3] / "docs/using/rabbitmq.md"
@@ -37,6 +48,13 @@ def deletes_stream_conditionally(step: Step, now: Topology) -> bool:
 
 
 def may_expire_behind_head(step: Step, now: Topology) -> bool:
+    # After a policy's shorter time to live, new messages expire behind the old ones.
+    if isinstance(step, Govern) and step.message_ttl:
+        return any(step.queue in now.letter_targets(queue) for queue in now.queues)
+    if isinstance(step, Govern):
+        return step.dead_letter_exchange is not None and bool(now.spared)
+    if isinstance(step, Publish) and now.spared & now.targets(step.exchange, step.key):
+        return True
     if not isinstance(step, Publish) or step.expiration is None:
         return False
     # A consumer could requeue the message behind another.

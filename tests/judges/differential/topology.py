@@ -2,7 +2,7 @@
 
 from .driver import Driver
 from .outcome import Outcome
-from .steps import EXCHANGES, SHORT_MS, Bind, Consume, Publish, Purge, Step
+from .steps import EXCHANGES, SHORT_MS, Bind, Consume, Govern, Publish, Purge, Step
 
 
 class Topology:
@@ -12,12 +12,17 @@ class Topology:
         self.ready: dict[str, int] = {}
         # The queues whose messages may have expired, or were purged.
         self.thinned: set[str] = set()
+        # The queues that may have messages from before their policy's time to live.
+        self.spared: set[str] = set()
 
     def record(self, step: Step, outcome: Outcome) -> None:
         if isinstance(step, Bind) and step.undo:
             self.bindings.discard(Bind(step.queue, step.exchange, step.key))
         elif isinstance(step, Bind):
             self.bindings.add(step)
+        elif isinstance(step, Govern) and step.message_ttl:
+            if self.ready.get(step.queue) or self.held(step.queue):
+                self.spared.add(step.queue)
         elif isinstance(step, Purge):
             self.thinned.add(step.queue)
         elif isinstance(step, Publish) and step.expiration in (0, SHORT_MS):
