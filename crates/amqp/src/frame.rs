@@ -5,8 +5,10 @@ use std::mem;
 use bytes::{Buf, Bytes};
 
 use crate::error::{Error, ReplyCode};
+use crate::limits::MAX_FRAME_BYTES;
 use crate::method::Method;
 use crate::properties::Properties;
+use crate::table::Value;
 
 /// The first bytes that a client sends. A server returns them to a client of another version.
 pub const PROTOCOL_HEADER: &[u8; 8] = b"AMQP\0\0\x09\x01";
@@ -17,6 +19,12 @@ pub const OVERHEAD_BYTES: usize = HEAD_BYTES + 1;
 pub(crate) const END: u8 = 0xCE;
 /// The only class whose methods have content.
 pub(crate) const BASIC_CLASS: u16 = 60;
+/// The size of a header frame beside its properties.
+const HEADER_FRAME_BYTES: usize = OVERHEAD_BYTES + 12;
+/// Has the number of headers that a delivery lacks.
+pub const OMITTED_HEADER: &str = "tidelog.omitted-headers";
+/// The size of that header: a short string, a type and an integer.
+const OMITTED_BYTES: usize = OMITTED_HEADER.len() + 10;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FrameKind {
@@ -96,6 +104,29 @@ impl Content {
     /// Decodes the properties. Malformed ones count as none.
     pub fn properties(&self) -> Properties<'_> {
         Properties::parse(&self.properties).unwrap_or_default()
+    }
+
+    /// Returns the content without its largest headers, if they exceed the largest frame that a
+    /// publisher may send. Strict clients close their connection at such a frame, and would get it
+    /// again and again. The other properties fit in any frame.
+    pub fn fitted(&self, frame_max: usize) -> Option<Self> {
+        let size = HEADER_FRAME_BYTES + self.properties.len();
+        if size <= MAX_FRAME_BYTES + OVERHEAD_BYTES {
+            return None;
+        }
+        let properties = self.properties();
+        let all = properties.headers?;
+        let fixed_bytes = size - all.as_bytes().len() + OMITTED_BYTES;
+        let (mut headers, omitted) = all.within(frame_max.saturating_sub(fixed_bytes));
+        headers.push(OMITTED_HEADER, Value::Integer(omitted as i64));
+        let properties = Properties {
+            headers: Some(headers.view()),
+            ..properties
+        };
+        Some(Self {
+            properties: properties.encode(),
+            body: self.body.clone(),
+        })
     }
 
     /// Returns a copy that keeps no larger buffer alive.

@@ -154,6 +154,24 @@ impl<'a> TableRef<'a> {
         Table(kept)
     }
 
+    /// Returns a copy that lacks the largest fields as far as needed, and the number of those.
+    pub(crate) fn within(self, max_bytes: usize) -> (Table, usize) {
+        let mut fields: Vec<_> = self
+            .encoded_fields()
+            .map(|(_, _, bytes)| bytes)
+            .enumerate()
+            .collect();
+        fields.sort_by_key(|(_, bytes)| bytes.len());
+        let (count, mut total_bytes) = (fields.len(), 0);
+        fields.retain(|(_, bytes)| {
+            total_bytes += bytes.len();
+            total_bytes <= max_bytes
+        });
+        fields.sort_unstable_by_key(|(at, _)| *at);
+        let kept = fields.iter().flat_map(|(_, bytes)| bytes.iter().copied());
+        (Table(kept.collect()), count - fields.len())
+    }
+
     fn encoded_fields(self) -> impl Iterator<Item = (&'a [u8], Value<'a>, &'a [u8])> + Clone {
         let mut rest = self.0;
         std::iter::from_fn(move || {

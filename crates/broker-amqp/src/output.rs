@@ -22,6 +22,7 @@ pub(crate) struct Output {
     sent_bytes: u64,
     /// The size of all frames but deliveries, since there was last room.
     reply_bytes: usize,
+    frame_max: usize,
     /// The leases of unsent messages, each with the end of its frames.
     leases: VecDeque<(u64, Box<dyn Send>)>,
     /// While a timer runs for the leases: the end of the frames at its start.
@@ -35,6 +36,7 @@ impl Output {
             is_closed: false,
             sent_bytes: 0,
             reply_bytes: 0,
+            frame_max,
             leases: VecDeque::new(),
             timed_end: None,
         }
@@ -50,6 +52,8 @@ impl Output {
 
     pub(crate) fn message(&mut self, channel: u16, method: &Method, content: &Content) {
         let is_reply = !matches!(method, Method::BasicDeliver(_));
+        let fitted = content.fitted(self.frame_max);
+        let content = fitted.as_ref().unwrap_or(content);
         self.push(is_reply, |writer| writer.message(channel, method, content));
     }
 
@@ -141,6 +145,7 @@ impl Output {
 
 #[cfg(test)]
 mod tests {
+    use tidelog_amqp::frame::OMITTED_HEADER;
     use tidelog_amqp::limits::{MAX_FRAME_BYTES, MIN_FRAME_BYTES};
     use tidelog_amqp::method::{Deliver, Return};
     use tidelog_amqp::{Assembler, Frame, Properties, Table, Value};
@@ -210,12 +215,16 @@ mod tests {
     }
 
     #[test]
-    fn delivery_has_all_headers_although_they_exceed_its_frame() {
-        // With 4,045 bytes, the frame is exactly full.
-        for size in [4045, 4046, MAX_FRAME_BYTES] {
+    fn delivery_lacks_only_headers_that_no_publisher_can_send() {
+        for (size, fits) in [
+            (4046, true),
+            (MAX_FRAME_BYTES - 100, true),
+            (MAX_FRAME_BYTES, false),
+        ] {
             let large = "x".repeat(size);
             let (first, last) = (("a", Value::from("one")), ("c", Value::from("2")));
             let all = Table::from_iter([first, ("b", large.as_str().into()), last]);
+            let rest = Table::from_iter([first, last, (OMITTED_HEADER, Value::Integer(1))]);
             let properties = Properties {
                 headers: Some(all.view()),
                 ..Properties::default()
@@ -232,8 +241,8 @@ mod tests {
             while let Some(frame) = Frame::take(&mut bytes, 2 * MAX_FRAME_BYTES).unwrap() {
                 command = assembler.push(frame, usize::MAX).unwrap();
             }
-            let sent = command.unwrap().content;
-            assert_eq!(sent.properties().headers, Some(all.view()));
+            let (sent, expected) = (command.unwrap().content, if fits { all } else { rest });
+            assert_eq!(sent.properties().headers, Some(expected.view()));
             assert_eq!(sent.body, content.body);
         }
     }

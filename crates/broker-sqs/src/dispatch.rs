@@ -14,7 +14,8 @@ pub(crate) async fn serve(call: &Call<'_>, request: Request) -> Result<(Response
     let mut permit = FetchPermit::default();
     let response = match request {
         Request::OnQueue(queue, account, action) => {
-            let unclaimed = accounts::check(call, &queue, account)?;
+            let replaces = matches!(action, QueueAction::SetQueueAttributes(_));
+            let unclaimed = accounts::check(call, &queue, account, replaces)?;
             let moves_messages = matches!(
                 action,
                 QueueAction::SendMessage(_)
@@ -22,7 +23,7 @@ pub(crate) async fn serve(call: &Call<'_>, request: Request) -> Result<(Response
                     | QueueAction::ReceiveMessage(_)
             );
             let response = on_queue(call, &queue, action, &mut permit).await?;
-            if let Some(claim) = unclaimed.filter(|_| moves_messages) {
+            if let Some(claim) = unclaimed.filter(|_| moves_messages || replaces) {
                 claim.store(call).await;
             }
             response
@@ -37,7 +38,7 @@ pub(crate) async fn serve(call: &Call<'_>, request: Request) -> Result<(Response
         }
         Request::GetQueueUrl(queue, account) => {
             call.find(Operation::Describe, &queue)?;
-            accounts::check(call, &queue, account.clone())?;
+            accounts::check(call, &queue, account.clone(), false)?;
             let account = account.as_deref().unwrap_or(names::ACCOUNT);
             Response::QueueUrl(names::url_in(&call.endpoint, account, &queue))
         }

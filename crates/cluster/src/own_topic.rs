@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use tidelog_types::limits::MAX_MAX_MESSAGE_BYTES;
 use tidelog_types::{GroupId, QueueId, TopicId, TopicName, queue_partition};
 
 use crate::command::CreateTopic;
@@ -68,7 +69,10 @@ pub fn has_declared_retention(image: &ClusterImage, topic: &TopicImage) -> bool 
     let is_own = |queue: &Arc<QueueImage>| {
         queue.extras.own_topic == Some(topic.id) && queue.declaration().is_some() && !queue.is_stream()
     };
-    topic.configs.kept_ms() == Some(DECLARED_RETENTION_MS) && image.queues_of(topic.id).any(is_own)
+    let configs = &topic.configs;
+    // A topic that has outlasted its queue is known by the other config that it got.
+    let is_left = configs.was_held() && configs.max_message_bytes() == MAX_MAX_MESSAGE_BYTES;
+    configs.kept_ms() == Some(DECLARED_RETENTION_MS) && (is_left || image.queues_of(topic.id).any(is_own))
 }
 
 /// The default of `amqp.retention_ms`.

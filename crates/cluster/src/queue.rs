@@ -215,6 +215,12 @@ impl QueueImage {
     }
 }
 
+/// Returns the note of a queue whose member has named this topic before it existed. The queue then
+/// reads it from its start.
+pub fn awaiting_note(topic: &tidelog_types::TopicName) -> String {
+    format!("awaits.{topic}")
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct QueueTopic {
     pub id: TopicId,

@@ -46,8 +46,10 @@ impl Draft {
     /// Attaches the subscriptions that wait for a new queue, as their queue or their redrive queue.
     pub(crate) fn attach_subscriptions(&mut self, new: &QueueImage) {
         // A queue that shares its topic would give the messages to other readers too.
-        if self.image.feature_level < SEVENTH || new.declaration().is_some() || new.extras.own_topic.is_none()
-        {
+        let is_alone = new.extras.own_topic.is_some()
+            || matches!(new.topics[..], [only] if self.image.queues_of(only.id).all(|one| one.id == new.id)
+            && self.image.topic(only.id).is_some_and(|topic| topic.name.as_str() == new.name.as_str()));
+        if self.image.feature_level < SEVENTH || new.declaration().is_some() || !is_alone {
             return;
         }
         let routing = &self.image.routing;

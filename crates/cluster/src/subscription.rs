@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
-use tidelog_types::QueueId;
+use tidelog_types::{QueueId, TopicId};
 
 use crate::image::ClusterImage;
 use crate::routing::{Binding, Destination, ExchangeName, Key, Stamp, sns};
@@ -100,8 +100,14 @@ pub fn barred_source(
     queue: Destination,
 ) -> Option<ExchangeName> {
     let (routing, rules) = (&image.routing, &image.security);
-    let (mut seen, mut open) = (BTreeSet::new(), vec![queue]);
+    let (mut seen, mut open) = (BTreeSet::from([queue.clone()]), vec![queue]);
+    let mut topics = BTreeSet::new();
     while let Some(destination) = open.pop() {
+        let feeders = feeders(image, &destination, &mut topics)
+            .into_iter()
+            .map(Destination::Queue);
+        open.extend(feeders.filter(|feeder| seen.insert(feeder.clone())));
+        let delayed = delayed_exchange(image, &destination);
         let (redrives, alternates) = match &destination {
             Destination::Queue(id) => (Some(routing.redriving_to(*id)), None),
             Destination::Exchange(name) => (None, Some(routing.with_alternate(name))),
@@ -112,7 +118,8 @@ pub fn barred_source(
             .chain(redrives.into_iter().flatten());
         let ways = bindings.map(|binding| (&binding.source, Some(binding)));
         let mut allowed = None;
-        for (source, binding) in ways.chain(alternates.into_iter().flatten().map(|name| (name, None))) {
+        let unbound = alternates.into_iter().flatten().chain(&delayed);
+        for (source, binding) in ways.chain(unbound.map(|name| (name, None))) {
             if allowed == Some(source) {
                 continue;
             }
@@ -125,12 +132,46 @@ pub fn barred_source(
             {
                 return Some(source.clone());
             }
-            if seen.insert(source.clone()) {
+            if seen.insert(Destination::Exchange(source.clone())) {
                 open.push(Destination::Exchange(source.clone()));
             }
         }
     }
     None
+}
+
+/// Returns the queues that lead to a topic: those that messages can be routed to, and those whose
+/// dead letters it gets. If there is one of the first kind, [`barred_source`] finds all from it.
+pub fn entrances(image: &ClusterImage, topic: TopicId) -> impl Iterator<Item = (QueueId, bool)> {
+    let is_bound = |id| (image.routing.bindings_to(&Destination::Queue(id)).next()).is_some();
+    let routed = (image.queues_of(topic)).filter(move |queue| queue.topics.len() == 1 || is_bound(queue.id));
+    let senders = image.dead_letter_sources(image.topic(topic).map_or("", |own| own.name.as_str()));
+    (routed.map(|queue| (queue.id, true))).chain(senders.map(|queue| (queue.id, false)))
+}
+
+/// Returns the queues whose records come here without a binding, but for those of `seen` topics.
+fn feeders(image: &ClusterImage, destination: &Destination, seen: &mut BTreeSet<TopicId>) -> Vec<QueueId> {
+    match destination {
+        Destination::Exchange(name) => image.letter_senders_to(name).collect(),
+        Destination::Memory(_) => Vec::new(),
+        Destination::Queue(id) => image.queues.get(id).map_or_default(|queue| {
+            let topics = queue.topics.iter().filter(|own| seen.insert(own.id));
+            let by_topics = topics.flat_map(|own| entrances(image, own.id).map(|(id, _)| id));
+            by_topics
+                .chain(image.letter_senders_by_name(&queue.name))
+                .collect()
+        }),
+    }
+}
+
+/// Returns the exchange whose delayed messages wait in this queue.
+fn delayed_exchange(image: &ClusterImage, destination: &Destination) -> Option<ExchangeName> {
+    let Destination::Queue(id) = destination else {
+        return None;
+    };
+    let queue = image.queues.get(id).filter(|queue| queue.holds_delays())?;
+    let target = queue.settings.dead_letter_exchange.as_ref()?;
+    Some(target.vhost.exchange(&target.exchange))
 }
 
 /// Returns the stored queues that messages can reach from here.

@@ -28,6 +28,12 @@ pub fn yielding_holders(metadata: &ClusterImage, topic: TopicId) -> Vec<QueueId>
     unchosen.map(|queue| queue.id).collect()
 }
 
+/// True if a topic gets dead letters, and no queue reads them.
+pub fn has_unread_letters(metadata: &ClusterImage, topic: TopicId) -> bool {
+    let name = metadata.topic(topic).map_or("", |own| own.name.as_str());
+    metadata.dead_letter_sources(name).next().is_some() && metadata.queues_of(topic).next().is_none()
+}
+
 /// One broker's questions and their answers.
 #[derive(Debug, Default)]
 pub struct Holds {

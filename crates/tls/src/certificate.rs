@@ -15,6 +15,8 @@ use crate::folder::{CertsError, certificates, unreadable};
 const SCHEME: &str = "tidelog://";
 /// Begins the name of a CA that Tidelog has made.
 pub(crate) const CA_NAME: &str = "Tidelog CA";
+/// A serial number is 1, the milliseconds that the validity's start lacks, and so much of a hash.
+pub(crate) const SERIAL_HASH_BYTES: usize = 13;
 /// Such a CA's certificates are valid from this long before they were made, for clocks that lag.
 pub(crate) const BACKDATING: std::time::Duration = std::time::Duration::from_hours(1);
 
@@ -100,11 +102,12 @@ impl Certificate {
         let digest = ring::digest::digest(&ring::digest::SHA256, parsed.tbs_certificate.as_ref());
         let mut issuers = parsed.issuer().iter_common_name();
         let is_own = issuers.any(|name| name.as_str().is_ok_and(|name| name.starts_with(CA_NAME)));
-        // The certificate has whole seconds, and may be from the end of its second.
-        let late_ms = if is_own {
-            BACKDATING.as_millis() as i64 + 999
-        } else {
-            0
+        let late_ms = match parsed.raw_serial() {
+            _ if !is_own => 0,
+            [1, high, low, rest @ ..] if rest.len() == SERIAL_HASH_BYTES => {
+                BACKDATING.as_millis() as i64 + i64::from(u16::from_be_bytes([*high, *low]))
+            }
+            _ => BACKDATING.as_millis() as i64,
         };
         Some(Self {
             issued_ms: (parsed.validity().not_before.timestamp().saturating_mul(1000))

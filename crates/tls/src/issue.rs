@@ -21,7 +21,7 @@ use crate::folder::{CA_FILE, CERTIFICATE_FILE, CertsError, KEY_FILE, certificate
 pub const CA_KEY_FILE: &str = "ca.key";
 /// The file in which a renewal keeps the replaced certificate, so that it can be revoked.
 pub const PREVIOUS_FILE: &str = "previous.crt";
-use crate::certificate::{BACKDATING, CA_NAME};
+use crate::certificate::{BACKDATING, CA_NAME, SERIAL_HASH_BYTES};
 
 const DAY: Duration = Duration::from_hours(24);
 const CA_DAYS: u32 = 3650;
@@ -187,6 +187,16 @@ impl Authority {
         params.extended_key_usages = purposes;
         params.use_authority_key_identifier_extension = true;
         let key = new_key()?;
+        let hash = ring::digest::digest(&ring::digest::SHA256, key.der_bytes());
+        let since = validity.from.duration_since(SystemTime::UNIX_EPOCH);
+        let ms = since
+            .map_or(0, |since| since.subsec_millis() as u16)
+            .to_be_bytes();
+        params.serial_number = Some(
+            [&[1], &ms[..], &hash.as_ref()[..SERIAL_HASH_BYTES]]
+                .concat()
+                .into(),
+        );
         Ok((params.signed_by(&key, &self.issuer)?.pem(), key.serialize_pem()))
     }
 }

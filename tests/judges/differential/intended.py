@@ -47,6 +47,12 @@ def deletes_stream_conditionally(step: Step, now: Topology) -> bool:
     return now.queues[step.queue].kind == "stream" and (step.if_unused or step.if_empty)
 
 
+def deletes_queue_with_letters(step: Step, now: Topology) -> bool:
+    if not isinstance(step, Delete) or step.queue not in now.queues:
+        return False
+    return step.if_empty and now.queues[step.queue].dead_letter_exchange is not None
+
+
 def may_expire_behind_head(step: Step, now: Topology) -> bool:
     # After a policy's shorter time to live, new messages expire behind the old ones.
     if isinstance(step, Govern) and step.message_ttl:
@@ -246,6 +252,11 @@ INTENDED = [
     ),
     Entry(
         "A passive declare keeps a quorum queue from expiring, as it does a classic one."
+    ),
+    Entry(
+        "`if-empty` keeps a queue that has letters without a route. RabbitMQ has dropped "
+        "those.",
+        deletes_queue_with_letters,
     ),
     Entry("Transient queues and exchanges survive a restart."),
     Entry(

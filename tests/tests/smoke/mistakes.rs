@@ -27,6 +27,10 @@ async fn no_name_or_header_passes_for_another() -> Result<()> {
         ("misspelt vhost", misspelt_vhost(cluster).boxed_local()),
         ("two vhosts", namesakes_of_two_vhosts(cluster).boxed_local()),
         ("two accounts", namesakes_of_two_accounts(sqs).boxed_local()),
+        (
+            "subscription",
+            subscription_returns_to_a_topic_that_stayed(client, sqs).boxed_local(),
+        ),
         ("user-id", forged_user(cluster, client).boxed_local()),
         ("message ids", unchecked_ids(client).boxed_local()),
         ("old times", time_before_1970(client).boxed_local()),
@@ -114,6 +118,26 @@ async fn namesakes_of_two_accounts(sqs: &SqsClient) -> Result<()> {
         format!("{error:#}").contains("in use for account 111111111111"),
         "{error:#}"
     );
+    let change =
+        json!({"QueueUrl": "https://sqs.example/222222222222/jobs", "Attributes": {"DelaySeconds": "0"}});
+    sqs.call("SetQueueAttributes", &change).await?;
+    send("222222222222").await?;
+    Ok(())
+}
+
+async fn subscription_returns_to_a_topic_that_stayed(client: &Client, sqs: &SqsClient) -> Result<()> {
+    let new = json!({"QueueName": "replaced"});
+    sqs.sns("CreateTopic", &[("Name", "events")]).await?;
+    sqs.call("CreateQueue", &new).await?;
+    sqs.subscribe("events", "replaced", &[]).await?;
+    client.admin().delete_queue("replaced").await?;
+    sqs.call("CreateQueue", &new).await?;
+    sqs.sns("Publish", &[("TopicArn", &topic_arn("events")), ("Message", "a")])
+        .await?;
+    let received = sqs
+        .call("ReceiveMessage", &json!({"QueueUrl": url("replaced")}))
+        .await?;
+    ensure!(received["Messages"][0].is_object(), "{received}");
     Ok(())
 }
 
@@ -207,7 +231,13 @@ async fn letter_in_a_circle(cluster: &Cluster, client: &Client) -> Result<()> {
         Ok(())
     })
     .await?;
-    until_dead(client, "loop", 1).await
+    until_dead(client, "loop", 1).await?;
+    let Method::QueueDelete(mut deletion) = amqp::methods::delete("loop") else {
+        anyhow::bail!("no deletion");
+    };
+    deletion.if_empty = true;
+    assert_eq!(sender.refusal(Method::QueueDelete(deletion)).await?.code, 406);
+    Ok(())
 }
 
 /// The first death leaves a debt to the full queue alone, which must not count for the second.
@@ -255,7 +285,7 @@ async fn costly_filter(sqs: &SqsClient) -> Result<()> {
     for queue in ["picky", "undecided"] {
         sqs.call("CreateQueue", &json!({"QueueName": queue})).await?;
     }
-    let others: Vec<_> = (0..30).map(|number| format!("*a*b*{number}")).collect();
+    let others: Vec<_> = (0..300).map(|number| format!("*a*b*{number}")).collect();
     let policy = json!({"store": [{"anything-but": {"wildcard": others}}]}).to_string();
     let terms = [("FilterPolicyScope", "MessageBody"), ("FilterPolicy", &policy)];
     let subscription = sqs.subscribe("placed", "picky", &terms).await?;

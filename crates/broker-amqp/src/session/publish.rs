@@ -137,7 +137,7 @@ impl Session {
             .as_ref()
             .map_or(HEAVY_EFFORT, |route| effort_of(route, message.size_bytes()));
         let route = route.map_err(error_of)?;
-        if route.is_empty() && !publication.is_mandatory {
+        if route.is_empty() && !publication.is_mandatory && message.exchange.is_empty() {
             let image = client.queues.image();
             check_vhost(&image, &client.vhost, &message.routing_key).map_err(error_of)?;
         }

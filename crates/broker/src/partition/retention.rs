@@ -25,6 +25,7 @@ use tidelog_replica::retention::{
     start_for_size,
 };
 use tidelog_replica::retention_check::{Check, Starts};
+use tidelog_share::holds::has_unread_letters;
 use tidelog_types::advice::Explanation;
 use tidelog_types::{ErrorCode, LogIntervals, Offset, Refusal, SkipReason, TopicIdPartition, UserName};
 use tokio::sync::{mpsc, watch};
@@ -143,6 +144,15 @@ impl ReplicaManager {
         let (holds, id) = (&self.context.retention.holds, question.partition);
         let mut lowest = of_queues;
         if let Some(pressure) = question.groups {
+            // Dead letters without any reader wait for one, as for a group in use.
+            let is_unread = (holds.image()).is_some_and(|image| has_unread_letters(&image, id.topic_id));
+            let of_groups = of_groups.map(|needs| {
+                if is_unread && needs == Needs::NONE {
+                    Needs::EVERYTHING
+                } else {
+                    needs
+                }
+            });
             let needs = of_groups.unwrap_or(Needs::EVERYTHING);
             let is_queued = question.has_yielding && of_queues < Some(question.until);
             let yields_at = is_queued.then_some(Pressure::Short);

@@ -11,6 +11,7 @@ use crate::governing::check_adoption;
 use crate::image::{ClusterImage, MetadataIndex};
 use crate::level::{FIFTH, SIXTH};
 use crate::outcome::CommandOutput;
+use crate::queue::awaiting_note;
 use crate::queue::configs::{
     DEAD_LETTER_TOPIC, DELIVERY_LIMIT, KEEP_AT_LIMIT, MAX_LOCKS, RETENTION_HOLD, check_name,
 };
@@ -258,7 +259,14 @@ fn add_topics(image: &ClusterImage, queue: &mut QueueImage, topics: &[TopicId]) 
         if queue.has_topic(id) {
             continue;
         }
-        let first_partitions = user_topic(image, id, "have a queue")?.partitions.len() as u32;
+        let topic = user_topic(image, id, "have a queue")?;
+        let is_awaited = image.feature_level >= crate::level::SEVENTH
+            && queue.extras.notes.remove(&awaiting_note(&topic.name)).is_some();
+        let first_partitions = if is_awaited {
+            0
+        } else {
+            topic.partitions.len() as u32
+        };
         if queue.topics.len() >= MAX_QUEUE_TOPICS {
             let text = format!(
                 "queue \"{}\" cannot have more than {MAX_QUEUE_TOPICS} topics",

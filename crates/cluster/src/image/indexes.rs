@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use tidelog_types::space::Space;
 use tidelog_types::{
-    PartitionRegistration, QueueId, Refusal, TopicId, TopicIdPartition, TopicName, UserName,
+    GroupId, PartitionRegistration, QueueId, Refusal, TopicId, TopicIdPartition, TopicName, UserName,
 };
 
 use super::{ClusterImage, TopicImage};
@@ -13,6 +13,7 @@ use crate::holdings::Holdings;
 use crate::ids::FeatureLevel;
 use crate::maps::{OrdSet, Relation, set_member};
 use crate::queue::{QueueImage, notes_bytes, queue_weight};
+use crate::routing::ExchangeName;
 
 /// First feature level that counts tags in their creator's share.
 const COUNTED_TAGS_LEVEL: FeatureLevel = FeatureLevel(6);
@@ -27,6 +28,9 @@ pub(super) struct Indexes {
     running_moves: OrdSet<TopicIdPartition>,
     queues_by_topic: Relation<TopicId, QueueId>,
     queues_by_dead_letter_topic: Relation<TopicName, QueueId>,
+    queues_by_letter_exchange: Relation<ExchangeName, QueueId>,
+    /// The queues that send their letters to one queue, by the default exchange.
+    queues_by_letter_queue: Relation<GroupId, QueueId>,
     topics: Holdings,
     pub(super) partitions: Holdings,
     queues: Holdings,
@@ -76,6 +80,15 @@ impl Indexes {
         if let Some(name) = &queue.settings.dead_letter_topic {
             self.queues_by_dead_letter_topic
                 .set(name.clone(), queue.id, is_present);
+        }
+        if let Some(target) = &queue.settings.dead_letter_exchange {
+            let exchange = target.vhost.exchange(&target.exchange);
+            match target.key.as_ref().filter(|_| exchange.is_default()) {
+                Some(key) => self
+                    .queues_by_letter_queue
+                    .set(target.vhost.queue(key), queue.id, is_present),
+                None => self.queues_by_letter_exchange.set(exchange, queue.id, is_present),
+            }
         }
     }
 }
@@ -165,6 +178,19 @@ impl ClusterImage {
         names
             .flat_map(move |name| index.of(name))
             .filter_map(move |id| self.queues.get(id))
+    }
+
+    /// Returns the queues whose dead letters enter this exchange.
+    pub(crate) fn letter_senders_to(&self, exchange: &ExchangeName) -> impl Iterator<Item = QueueId> {
+        self.indexes
+            .queues_by_letter_exchange
+            .of(exchange.clone())
+            .copied()
+    }
+
+    /// Returns the queues whose dead letters go to this queue by the default exchange.
+    pub(crate) fn letter_senders_by_name(&self, queue: &GroupId) -> impl Iterator<Item = QueueId> {
+        self.indexes.queues_by_letter_queue.of(queue.clone()).copied()
     }
 
     /// Returns the queues that read a topic, ordered by id.

@@ -13,7 +13,7 @@ use super::value::{Arguments, Value};
 /// Maximum number of a topic's subscriptions that have a filter policy. Matches AWS.
 pub const MAX_FILTERS: usize = 200;
 /// Maximum work of a topic's filters for one message, in steps of [`Matcher`].
-pub const MAX_FILTER_STEPS: usize = 10_000_000;
+pub const MAX_FILTER_STEPS: usize = 100_000_000;
 /// Begins the name of each argument of a topic that is a tag.
 pub const TAG_PREFIX: &str = "tag.";
 /// The argument of a topic with its access policy, which has a size limit of its own.

@@ -190,13 +190,7 @@ async fn streams_end_with_their_credential() {
 async fn certificate_ends_with_its_user() {
     let broker = SecureBroker::start().await;
     broker.create_user("ada").await;
-    let mut yesterday = Validity::days(1);
-    yesterday.from -= Duration::from_hours(24);
-    let old = broker.channel(&issue(
-        &broker.folder,
-        &Holder::User("ada".parse().unwrap()),
-        yesterday,
-    ));
+    let old = broker.channel(&broker.certify("ada"));
     assert_eq!(describe(&old, None).await.0, Code::Ok);
     broker.alter(Change::DeleteUser("ada".to_owned())).await;
     broker.create_user("ada").await;

@@ -64,6 +64,20 @@ impl Caller {
         bar.map_or(Ok(()), Err)
     }
 
+    /// Refuses to change a vhost's policies while the caller is barred from one of its queues. They
+    /// can cut an alternate or dead-letter exchange, or let that queue expire.
+    pub(in crate::service) fn authorize_rerouting(
+        &self,
+        image: &ClusterImage,
+        vhost: &Vhost,
+    ) -> Result<(), Refusal> {
+        let (prefix, is_restricted) = (vhost.prefix(), self.is_restricted());
+        let later = image.queues_by_name(prefix.parse().ok().as_ref());
+        let mut own = later.take_while(|queue| is_restricted && queue.name.as_str().starts_with(prefix));
+        let bar = own.find_map(|queue| self.bar(Right::Group(Operation::Delete, queue.name.as_str())));
+        bar.map_or(Ok(()), Err)
+    }
+
     /// Refuses a memory queue that a denied exchange reaches.
     pub(in crate::service) fn authorize_sources(&self, queue: Destination) -> Result<(), Refusal> {
         let reader = self.listener.authorizer.as_ref().zip(self.user());

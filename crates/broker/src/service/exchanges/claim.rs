@@ -5,10 +5,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
+use tidelog_cluster::ClusterImage;
 use tidelog_cluster::routing::{
     Destination, Edit, MemoryQueueId, PolicyTarget, QueueDeclaration, QueueOptions, topic_of,
 };
-use tidelog_cluster::security::SecurityImage;
 use tidelog_types::{GroupId, Refusal};
 
 use super::commit::RightsCheck;
@@ -31,7 +31,7 @@ struct Inner {
     /// True if the metadata may have the queue's name, or a binding to it.
     is_stored: AtomicBool,
     /// The rules that last allowed a delivery. Changed rules have another address.
-    checked_rules: Mutex<Weak<SecurityImage>>,
+    checked: Mutex<Weak<ClusterImage>>,
 }
 
 impl ExchangeService {
@@ -81,7 +81,7 @@ impl ExchangeService {
             options,
             claimed,
             is_stored: AtomicBool::new(edit.is_some()),
-            checked_rules: Mutex::default(),
+            checked: Mutex::default(),
         }));
         if let Some(edit) = edit {
             self.commit(caller, edit, rights).await?;
@@ -135,14 +135,14 @@ impl Claim {
     }
 
     /// Refuses the queue's own connection if it may not read the queue, or an exchange to which
-    /// that is bound. While the rules stay the same, a repetition only compares two addresses.
+    /// that is bound. While the metadata stays the same, a repetition only compares two addresses.
     pub fn authorize_delivery(&self, caller: &Caller) -> Result<(), Refusal> {
         if !caller.is_restricted() {
             return Ok(());
         }
-        let mut checked = self.0.checked_rules.lock();
+        let mut checked = self.0.checked.lock();
         let image = self.0.service.shared.queues.image();
-        if std::ptr::eq(checked.as_ptr(), Arc::as_ptr(&image.security)) {
+        if std::ptr::eq(checked.as_ptr(), Arc::as_ptr(&image)) {
             return Ok(());
         }
         self.authorize(caller, Operation::Read)?;
@@ -154,17 +154,8 @@ impl Claim {
             }
         }
         caller.authorize_sources(Destination::Memory(self.0.id))?;
-        *checked = Arc::downgrade(&image.security);
+        *checked = Arc::downgrade(&image);
         Ok(())
-    }
-
-    /// Must be called after a binding is proposed, with the rules that allowed it. A check by newer
-    /// rules may have missed the binding.
-    pub(super) fn note_bound(&self, rules: &Arc<SecurityImage>) {
-        let mut checked = self.0.checked_rules.lock();
-        if !std::ptr::eq(checked.as_ptr(), Arc::as_ptr(rules)) {
-            *checked = Weak::new();
-        }
     }
 
     /// Removes the name and the bindings, and waits until every broker has that.

@@ -31,6 +31,7 @@ impl ExchangeService {
         }
         caller.authorize_policy(&policy)?;
         authorize_streams(caller, &image, id, Some(&policy))?;
+        caller.authorize_rerouting(&image, &policy.vhost)?;
         let edit = EditRequest {
             subscriber: caller.as_subscriber(&image),
             ..request(caller, &policy.vhost, Edit::SetPolicy(Arc::clone(&policy)))
@@ -44,6 +45,7 @@ impl ExchangeService {
         let (image, edit) = (self.current_image()?, Edit::DeletePolicy(id.clone()));
         caller.authorize_policies(&id)?;
         authorize_streams(caller, &image, &id, None)?;
+        caller.authorize_rerouting(&image, vhost)?;
         let rights: RightsCheck = Box::new(move |caller: &Caller| caller.authorize_policies(&id));
         self.edit(caller, &image, request(caller, vhost, edit), rights)
             .await

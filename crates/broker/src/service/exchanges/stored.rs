@@ -306,7 +306,13 @@ impl ExchangeService {
         };
         let (queues, mut messages) = (&self.shared.queues, 0);
         if if_empty {
-            let keeps_dead = queue.settings.keeps_at_limit && !queue.settings.forwards_dead();
+            // A letter that must arrive is still sent after the deletion.
+            let own = &queue.settings;
+            let keeps_dead = if own.forwards_dead() {
+                own.dead_letter_exchange.is_some() && !own.awaits_route
+            } else {
+                own.keeps_at_limit
+            };
             match queues.count_exactly(caller, &queue.name).await {
                 Ok(counts) if counts.available + counts.delayed > 0 || (keeps_dead && counts.dead > 0) => {
                     return Err(vhost.queue_not_empty(name));

@@ -150,9 +150,6 @@ impl ExchangeService {
             ..request(caller, vhost, Edit::Bind(binding))
         };
         let bound = self.edit(caller, &image, edit, rights).await;
-        if let BindingTarget::Memory(claim) = target {
-            claim.note_bound(&image.security);
-        }
         bound.map_err(|refusal| naming_queue(refusal, vhost, target.name()))
     }
 

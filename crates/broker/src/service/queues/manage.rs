@@ -101,12 +101,12 @@ pub(super) fn authorize_settings(
 /// Lets a new queue begin with the dead letters in its topics, unless it has another start.
 pub(super) fn start_at_letters(
     image: &ClusterImage,
-    topics: &[Arc<TopicImage>],
+    (name, topics): (&GroupId, &[Arc<TopicImage>]),
     configs: &mut BTreeMap<String, String>,
 ) {
     let has_unread_letters = |topic: &Arc<TopicImage>| {
         image.dead_letter_sources(topic.name.as_str()).next().is_some()
-            && image.queues_of(topic.id).next().is_none()
+            && (topic.name.as_str() == name.as_str() || image.queues_of(topic.id).next().is_none())
     };
     if !topics.is_empty() && topics.iter().all(has_unread_letters) {
         configs
@@ -197,7 +197,7 @@ impl QueueService {
             &topics[..]
         };
         let _starting = partitions.admit(caller, (creator, 0), added, deadline).await?;
-        start_at_letters(&image, &topics, &mut new.configs);
+        start_at_letters(&image, (&new.name, &topics), &mut new.configs);
         self.demand_start(&name, added, &mut new.configs).await?;
         let command = CreateQueue {
             queue_id: id,

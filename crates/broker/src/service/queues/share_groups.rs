@@ -8,9 +8,9 @@ use std::time::Duration;
 use tidelog_cluster::command::{AlterQueue, CreateQueue, NewExtras};
 use tidelog_cluster::configs::EffectiveConfig;
 use tidelog_cluster::image::{ClusterImage, TopicImage};
-use tidelog_cluster::queue::QueueImage;
 use tidelog_cluster::queue::changes::prepare_new;
 use tidelog_cluster::queue::configs;
+use tidelog_cluster::queue::{QueueImage, awaiting_note};
 use tidelog_cluster::{level, proposal};
 use tidelog_fair::Lease;
 use tidelog_fair::Pacer;
@@ -31,6 +31,9 @@ use crate::service::{Caller, MAX_CHANGE_WAIT, TopicRef};
 
 /// Maximum number of partitions whose holds one request discards concurrently.
 const MAX_DISCARDS: usize = 64;
+
+/// Maximum number of missing topics that a queue remembers. Its notes have room for them.
+const MAX_AWAITED: usize = 30;
 
 /// Time that a heartbeat may spend on changing its queue. It must stay below the heartbeat
 /// interval of 5 s, after which librdkafka closes the connection.
@@ -85,6 +88,15 @@ impl QueueService {
                 .await?;
         }
         let (image, queue) = self.find(caller, Operation::Read, name)?;
+        let absent = topics.iter().filter(|topic| image.topic_by_name(topic).is_none());
+        let mut notes = absent.map(awaiting_note);
+        if let Some(note) = notes.find(|note| !queue.extras.notes.contains_key(note))
+            && queue.follows_members
+            && queue.extras.notes.len() < MAX_AWAITED
+            && image.feature_level >= level::SEVENTH
+        {
+            self.note(queue.id, &note, String::new()).await;
+        }
         let named: Vec<_> = topics
             .iter()
             .filter_map(|topic| image.topic_by_name(topic).cloned())

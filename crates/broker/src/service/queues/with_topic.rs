@@ -179,7 +179,7 @@ impl QueueService {
             if is_declared {
                 check_uncompacted(topic)?;
             }
-            start_at_letters(&image, topics, &mut configs);
+            start_at_letters(&image, (&name, topics), &mut configs);
             // The clients of AMQP and SQS cannot choose, and expect a new queue to be empty.
             if !is_declared && extras.notes.is_empty() {
                 self.demand_start(&name, topics, &mut configs).await?;

@@ -93,8 +93,7 @@ impl Place {
         let exchange = non_empty(&route.exchange)
             .map_or_else(|| "an exchange".to_owned(), |name| format!("exchange {name}"));
         let end = if queues.is_empty() {
-            "no known queue; a letter without a route is dropped, unless the strategy is at-least-once"
-                .to_owned()
+            "no known queue; a letter without a route stays as dead".to_owned()
         } else {
             format!("{}; name one with --from", queues.join(", "))
         };

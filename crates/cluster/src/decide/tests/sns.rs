@@ -172,6 +172,25 @@ fn denied_reader_is_barred_from_the_queue_and_its_redrive_queue() {
 }
 
 #[test]
+fn bar_follows_dead_letters() {
+    let mut log = with_topic();
+    let letters = [("x-dead-letter-exchange", "amq.fanout".into())];
+    let [timer, parking] = [log.declare(1, false, &letters), log.declare(2, false, &[])];
+    for (exchange, queue) in [("amq.direct", timer), ("amq.fanout", parking)] {
+        let new = binding(exchange, "", Destination::Queue(queue));
+        log.edit(1, Edit::Bind(new.into())).unwrap();
+    }
+    let eve: tidelog_types::UserName = "eve".parse().unwrap();
+    let deny = security::Edit::AddRule(Rule {
+        permission: Permission::Deny,
+        ..Rule::allow(&eve, Operation::Read, Resource::Topic("amq.direct"))
+    });
+    super::security::alter(&mut log.image, 0, &[deny]).unwrap();
+    let source = barred_source(&log.image, ((&eve).into(), None), Destination::Queue(parking));
+    assert_eq!(source, Some(named("amq.direct")));
+}
+
+#[test]
 fn amqp_reaches_no_topic_and_loses_no_letter_there() {
     let mut log = with_topic();
     let queue = Destination::Queue(log.declare(1, false, &[]));

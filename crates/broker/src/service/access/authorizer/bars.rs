@@ -6,9 +6,9 @@ use std::net::IpAddr;
 use std::sync::{Arc, Weak};
 
 use tidelog_cluster::ClusterImage;
-use tidelog_cluster::routing::{Destination, ExchangeName, RoutingImage};
-use tidelog_cluster::security::{Operation, SecurityImage};
-use tidelog_cluster::subscription::{barred_source, may_bar};
+use tidelog_cluster::routing::{Destination, ExchangeName};
+use tidelog_cluster::security::Operation;
+use tidelog_cluster::subscription::{barred_source, entrances, may_bar};
 use tidelog_types::{ErrorCode, Refusal, TopicName, UserName};
 
 use super::{Authorizer, Right, Teams};
@@ -20,11 +20,10 @@ type Reader<'a> = (&'a UserName, &'a Teams);
 /// A queue, and its reader's name, teams and address.
 type Question = (Destination, UserName, Vec<UserName>, Option<IpAddr>);
 
-/// The results for one version of the rules and the routing. A queue may have many bindings.
+/// The results for one version of the metadata. A queue may have many bindings.
 #[derive(Default)]
 pub(super) struct Bars {
-    rules: Weak<SecurityImage>,
-    routing: Weak<RoutingImage>,
+    image: Weak<ClusterImage>,
     results: BTreeMap<Question, Option<ExchangeName>>,
 }
 
@@ -50,8 +49,11 @@ impl Authorizer {
         }
         let at_topic = |id| {
             let topic = image.topic(id).or_else(|| image.deleted_topic(id))?;
-            let mut queues = image.queues_of(id);
-            let bar = queues.find_map(|queue| self.bar_at(user, address, Destination::Queue(queue.id)))?;
+            let at = |(queue, _)| self.bar_at(user, address, Destination::Queue(queue));
+            let bar = match entrances(&image, id).next()? {
+                routed @ (_, true) => at(routed),
+                _ => entrances(&image, id).find_map(at),
+            }?;
             let read = Right::Topic(Read, topic.name.as_str());
             self.by_rules(user, |rules, grantee| read.is_granted(rules, grantee, address))
                 .then_some(bar)
@@ -107,13 +109,11 @@ impl Authorizer {
 }
 
 impl Bars {
-    fn of(&mut self, image: &ClusterImage) -> &mut BTreeMap<Question, Option<ExchangeName>> {
-        let is_current = std::ptr::eq(self.rules.as_ptr(), Arc::as_ptr(&image.security))
-            && std::ptr::eq(self.routing.as_ptr(), Arc::as_ptr(&image.routing));
+    fn of(&mut self, image: &Arc<ClusterImage>) -> &mut BTreeMap<Question, Option<ExchangeName>> {
+        let is_current = std::ptr::eq(self.image.as_ptr(), Arc::as_ptr(image));
         if !is_current || self.results.len() >= MAX_RESULTS {
             *self = Self {
-                rules: Arc::downgrade(&image.security),
-                routing: Arc::downgrade(&image.routing),
+                image: Arc::downgrade(image),
                 results: BTreeMap::new(),
             };
         }
