@@ -594,7 +594,7 @@ async fn exclusive_queue_at_its_memory_limit_shows_in_health() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn late_timer_and_backlog_of_a_deleted_topic_show() -> Result<()> {
+async fn timer_ignores_a_timestamp_and_backlog_of_a_deleted_topic_shows() -> Result<()> {
     let cluster = amqp::start(1, &[]).await?;
     let (tidelog, mut client) = (Program::of(&cluster), connect(&cluster, 1).await?);
     let timer = [
@@ -616,7 +616,7 @@ async fn late_timer_and_backlog_of_a_deleted_topic_show() -> Result<()> {
     tidelog.ok(&["topic", "delete", "brief", "--yes"])?;
     wait::until("the warning and the log line", TIMEOUT, async || {
         let warnings = stderr(&tidelog.run(&["cluster", "health"])?);
-        ensure!(warnings.contains("goes on that much later"), "{warnings}");
+        ensure!(warnings.contains("no queue took them"), "{warnings}");
         let log = cluster.brokers()[0].log_tail();
         ensure!(log.contains("dropped its unfinished records"), "{log}");
         Ok(())
