@@ -142,8 +142,8 @@ impl Record {
         self
     }
 
-    /// Sets the timestamp, in milliseconds since 1970. -1 means none, and a time before the year 1 is
-    /// refused when the record is sent.
+    /// Sets the timestamp, in milliseconds since 1970. -1 means none, and a time before the year 1
+    /// is refused when the record is sent.
     #[must_use]
     pub fn timestamp_ms(mut self, timestamp_ms: i64) -> Self {
         self.timestamp_ms = Some(timestamp_ms);

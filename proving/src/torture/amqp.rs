@@ -4,7 +4,7 @@
 //! No message is published twice, so a second copy in a log is the broker's.
 
 mod ends;
-pub(super) mod relay;
+mod relay;
 mod tally;
 
 use std::path::PathBuf;

@@ -105,6 +105,9 @@ pub const TOPIC: &str = "torture";
 pub const PARTITIONS: u32 = 4;
 /// Number of brokers.
 pub const BROKERS: u32 = 3;
+/// The two ends of a binding whose creator is locked out in a secure run.
+const DELAYED_EXCHANGE: &str = "amqp-later";
+const RELAY_QUEUE: &str = "amqp-relay";
 
 /// The parameters of a torture run.
 #[derive(Debug, Clone, Copy)]

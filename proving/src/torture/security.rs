@@ -23,11 +23,10 @@ use tidelog_types::{AclOperation, BrokerId};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use super::amqp::relay;
 use super::guests::Guests;
 use super::librdkafka::Librdkafka;
 use super::steps::{Counts, PACE};
-use super::{BROKERS, Clients};
+use super::{BROKERS, Clients, DELAYED_EXCHANGE, RELAY_QUEUE};
 
 /// The user of the load. librdkafka shows its password. Tidelog's client shows its certificate, or
 /// in a secure run the tokens of a provider's user in [`TEAM`].
@@ -273,9 +272,9 @@ async fn swap_rules(admin: Admin, counts: Counts, stop: CancellationToken) -> Re
 
 /// Keeps locking out the user who has last made a binding of the load. Its queue must lose nothing.
 async fn lock_out(admin: Admin, colleague: Admin, counts: Counts, stop: CancellationToken) -> Result<()> {
-    let exchange = format!("topic:{}", relay::DELAYED).parse()?;
+    let exchange = format!("topic:{}", DELAYED_EXCHANGE).parse()?;
     let deny = vec![AclRule::deny(COLLEAGUE, AclOperation::Read, exchange)];
-    let binding = ExchangeBinding::new(relay::DELAYED, Destination::Queue(relay::QUEUE.to_owned()), "");
+    let binding = ExchangeBinding::new(DELAYED_EXCHANGE, Destination::Queue(RELAY_QUEUE.to_owned()), "");
     let pause = || stop.run_until_cancelled(tokio::time::sleep(PACE));
     while pause().await.is_some() {
         // Faults make this fail, and the next one follows soon.

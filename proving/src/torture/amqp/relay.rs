@@ -19,9 +19,8 @@ use tidelog_toolkit::admin::{ExchangesExt as _, new_policy};
 use tokio::time::{Instant, sleep};
 
 use super::{Load, PACE, tolerate};
+use crate::torture::{DELAYED_EXCHANGE as DELAYED, RELAY_QUEUE as QUEUE};
 
-pub(in crate::torture) const DELAYED: &str = "amqp-later";
-pub(in crate::torture) const QUEUE: &str = "amqp-relay";
 const ONWARD: &str = "amqp-onward";
 const STREAM: &str = "amqp-stream";
 const BURST: u64 = 10;

@@ -153,7 +153,7 @@ impl QueueService {
         let authorize = || {
             caller.authorize_group(Operation::AlterConfigs, &name)?;
             caller.authorize(Operation::Read, &topic_name)?;
-            // A topic that has outlasted its queue must not cost a client its right to declare that.
+            // A topic that has outlasted its queue must not keep a client from declaring that.
             let is_left = existing.is_some_and(|topic| topic.configs.was_held())
                 && is_declared
                 && caller.may(Operation::Create, &topic_name);
