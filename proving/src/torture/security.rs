@@ -272,7 +272,7 @@ async fn swap_rules(admin: Admin, counts: Counts, stop: CancellationToken) -> Re
 
 /// Keeps locking out the user who has last made a binding of the load. Its queue must lose nothing.
 async fn lock_out(admin: Admin, colleague: Admin, counts: Counts, stop: CancellationToken) -> Result<()> {
-    let exchange = format!("topic:{}", DELAYED_EXCHANGE).parse()?;
+    let exchange = format!("topic:{DELAYED_EXCHANGE}").parse()?;
     let deny = vec![AclRule::deny(COLLEAGUE, AclOperation::Read, exchange)];
     let binding = ExchangeBinding::new(DELAYED_EXCHANGE, Destination::Queue(RELAY_QUEUE.to_owned()), "");
     let pause = || stop.run_until_cancelled(tokio::time::sleep(PACE));
