@@ -72,7 +72,7 @@ fn check_frames(method: &Method, content: &Content) {
     let (mut assembler, mut received) = (Assembler::default(), Vec::new());
     while let Some(frame) = Frame::take(&mut bytes, usize::MAX).expect("a written frame is valid") {
         assert!(frame.kind != FrameKind::Body || frame.payload.len() + OVERHEAD_BYTES <= MIN_FRAME_BYTES);
-        assert!(frame.kind != FrameKind::Header || frame.payload.len() <= crate::limits::MAX_FRAME_BYTES);
+        assert!(frame.kind != FrameKind::Header || frame.payload.len() <= MAX_FRAME_BYTES);
         let command = assembler.push(frame, usize::MAX);
         received.extend(command.expect("a written command is valid"));
     }
