@@ -149,9 +149,8 @@ async fn import_can_be_repeated_and_widens_no_right_unasked() -> Result<()> {
             "--passwords",
             &passwords,
             "--root-vhost=/",
-            flag,
         ];
-        admin.run_with_input(&line, &from_windows(EXPORT))
+        admin.run_with_input(&[&line[..], &words(flag)].concat(), &from_windows(EXPORT))
     };
     let login = |user: &str, password: &str| {
         Program::of(&cluster)
@@ -200,7 +199,9 @@ async fn import_can_be_repeated_and_widens_no_right_unasked() -> Result<()> {
         .await?;
 
     refused(&import("--yes")?, 1, &["nothing was changed"])?;
-    let second = import("--widen-rights")?;
+    // No rule shows that this bob is the file's.
+    refused(&import("--widen-rights")?, 1, &["1 left out"])?;
+    let second = import("--widen-rights --same-users")?;
     assert!(second.status.success(), "{second:?}");
     assert!(stderr(&second).contains("applied: 1 item imported"), "{second:?}");
     assert!(bob.ok(&route)?.contains("shop.mail"));

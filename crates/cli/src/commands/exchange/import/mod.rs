@@ -56,6 +56,9 @@ pub(crate) struct Flags {
     /// Give new users new passwords, which are printed once, instead of their old ones
     #[arg(long)]
     new_passwords: bool,
+    /// Give the file's rights also to existing users of the same names, who keep their passwords
+    #[arg(long)]
+    same_users: bool,
     /// The vhost that takes the place of /, also for its users [default: root if needed, otherwise
     /// /]
     #[arg(long, value_name = "VHOST")]
@@ -87,6 +90,7 @@ pub(super) fn run(flags: &Flags) -> Result<()> {
     let passwords = Passwords {
         given,
         are_new: flags.new_passwords,
+        are_same_users: flags.same_users,
     };
     let effect = if flags.dry_run {
         Effect::Reads
@@ -170,6 +174,6 @@ fn make_plan(
     topology::add_parameters(&mut plan, file);
     users::add(&mut plan, file, cluster, passwords);
     root::add(&mut plan, file, cluster, choice);
-    permissions::add(&mut plan, file, cluster, may_widen);
+    permissions::add(&mut plan, file, cluster, (may_widen, passwords.are_same_users));
     Ok(plan)
 }

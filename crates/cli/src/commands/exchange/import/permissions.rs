@@ -17,6 +17,9 @@ use super::plan::{Inventory, Plan, Step, Subject, Work};
 /// The name by which permissions mean the default exchange.
 const DEFAULT_EXCHANGE: &str = "amq.default";
 const MANAGEMENT_TAGS: [&str; 4] = ["management", "policymaker", "monitoring", "administrator"];
+const POLICY_TAGS: [&str; 2] = ["policymaker", "administrator"];
+/// No queue has this name. A deny for it withholds only policies, which need a right on all names.
+const NO_POLICIES: &str = "amq.policies";
 const BY_HAND: &str = "use `tidelog acl add`";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -27,6 +30,8 @@ enum Access {
 }
 
 impl Access {
+    const ALL: [Self; 3] = [Self::Configure, Self::Write, Self::Read];
+
     const fn kind(self) -> &'static str {
         match self {
             Self::Configure => "configure-permission",
@@ -76,38 +81,57 @@ struct Grant<'a> {
     patterns: Vec<Pattern>,
 }
 
-pub(super) fn add(plan: &mut Plan, file: &Definitions, cluster: &Inventory, may_widen: bool) {
+pub(super) fn add(
+    plan: &mut Plan,
+    file: &Definitions,
+    cluster: &Inventory,
+    (may_widen, are_same_users): (bool, bool),
+) {
     let exchanges = file.exchanges.iter().map(|one| target(one, false));
     let targets: Vec<_> = exchanges
         .chain(file.queues.iter().map(|one| target(one, true)))
         .collect();
+    let grant_of = |permission, access: Access| Grant {
+        file,
+        cluster,
+        targets: &targets,
+        permission,
+        access,
+        patterns: access.patterns(permission),
+    };
+    let imported = (file.permissions.iter()).filter(|permission| {
+        Access::ALL
+            .iter()
+            .any(|access| grant_of(*permission, *access).is_given())
+    });
+    let imported: BTreeSet<_> = imported.map(|permission| &permission.user).collect();
     for permission in &file.permissions {
         let user = &permission.user;
-        if !cluster.users.contains(user) && !file.users.iter().any(|known| known.name == *user) {
+        let is_defined = file.users.iter().any(|known| known.name == *user);
+        if is_defined && cluster.users.contains(user) && !imported.contains(user) && !are_same_users {
+            let reason = "the cluster has a user of this name, who may be somebody else; rename the user in the \
+                          file, or pass --same-users";
+            plan.omit(Subject::new("permission", &permission.vhost, user), reason);
+            continue;
+        }
+        if !cluster.users.contains(user) && !is_defined {
             let subject = Subject::new("permission", &permission.vhost, user);
             plan.omit(subject, "its user is neither in the file nor in the cluster");
             continue;
         }
-        for access in [Access::Configure, Access::Write, Access::Read] {
+        for access in Access::ALL {
             let (subject, expression) = (
                 Subject::new(access.kind(), &permission.vhost, user),
                 access.expression(permission),
             );
-            let Some(patterns) = patterns(expression) else {
+            if patterns(expression).is_none() {
                 plan.omit(
                     subject,
                     format!("{expression} is not a list of names and prefixes; {BY_HAND}"),
                 );
                 continue;
-            };
-            let grant = Grant {
-                file,
-                cluster,
-                targets: &targets,
-                permission,
-                access,
-                patterns,
-            };
+            }
+            let grant = grant_of(permission, access);
             grant.add(plan, &subject, may_widen);
             if access == Access::Read {
                 grant.add_monitoring(plan);
@@ -126,6 +150,25 @@ fn target(entity: &Entity, is_queue: bool) -> Target<'_> {
 }
 
 impl Grant<'_> {
+    /// True if the user has one of these rules already, as after an earlier import of this file.
+    fn is_given(&self) -> bool {
+        self.cluster.rules.get(&self.permission.user).is_some_and(|own| {
+            self.patterns.iter().any(|local| {
+                let (full, topics) = self.in_cluster(local);
+                self.rules(&full, &topics).iter().any(|rule| own.contains(rule))
+            })
+        })
+    }
+
+    fn has_tag(&self, tags: &[&str]) -> bool {
+        let user = self
+            .file
+            .users
+            .iter()
+            .find(|one| one.name == self.permission.user);
+        user.is_some_and(|one| tags.iter().any(|tag| one.tags.to_string().contains(tag)))
+    }
+
     fn add(&self, plan: &mut Plan, subject: &Subject, may_widen: bool) {
         for local in &self.patterns {
             let (full, topics) = self.in_cluster(local);
@@ -152,6 +195,18 @@ impl Grant<'_> {
                     format!("{text}; pass --widen-rights, or {BY_HAND}"),
                 );
             }
+            if self.access == Access::Configure
+                && !may_widen
+                && local.is_everything()
+                && !self.has_tag(&POLICY_TAGS)
+            {
+                let name = Vhost::new(&self.permission.vhost).queue(NO_POLICIES);
+                let resource = AclResource::Group(AclNames::Exact(name.to_string()));
+                rules.insert(
+                    0,
+                    AclRule::deny(&self.permission.user, AclOperation::AlterConfigs, resource),
+                );
+            }
             let step = Step::new(subject.clone(), "add", detail, Work::Rules(rules));
             plan.push(step.after(Subject::global("user", &self.permission.user)));
         }
@@ -164,13 +219,7 @@ impl Grant<'_> {
     /// An autoscaler would take a queue that it does not see for an empty one.
     fn add_monitoring(&self, plan: &mut Plan) {
         let Permission { user, vhost, .. } = self.permission;
-        let tags = self.file.users.iter().find(|one| one.name == *user);
-        let is_monitor = tags.is_some_and(|one| {
-            MANAGEMENT_TAGS
-                .iter()
-                .any(|tag| one.tags.to_string().contains(tag))
-        });
-        if !is_monitor || self.patterns.iter().any(Pattern::is_everything) {
+        if !self.has_tag(&MANAGEMENT_TAGS) || self.patterns.iter().any(Pattern::is_everything) {
             return;
         }
         let all = Pattern {

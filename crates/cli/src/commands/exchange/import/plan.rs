@@ -29,8 +29,8 @@ pub(super) struct Inventory {
     pub(super) policies: Vec<Policy>,
     pub(super) users: BTreeSet<String>,
     pub(super) root_vhosts: BTreeMap<String, String>,
-    /// The users that rules name.
-    pub(super) grantees: BTreeSet<String>,
+    /// The rules by their users.
+    pub(super) rules: BTreeMap<String, Vec<AclRule>>,
     /// True if the feature level allows policies, RabbitMQ's hashes and root vhosts.
     pub(super) is_level_six: bool,
 }
@@ -65,8 +65,9 @@ impl Inventory {
                             .extend(non_empty(user.root_vhost).map(|root| (user.user.clone(), root)));
                         cluster.users.insert(user.user);
                     }
-                    let rules = admin.tools().list_acls(None).await?;
-                    cluster.grantees.extend(rules.into_iter().map(|rule| rule.user));
+                    for rule in admin.tools().list_acls(None).await? {
+                        cluster.rules.entry(rule.user.clone()).or_default().push(rule);
+                    }
                 }
             }
         }

@@ -157,7 +157,7 @@ pub(super) fn add(plan: &mut Plan, file: &Definitions, cluster: &Inventory, choi
             cluster.root_vhosts.get(user),
         );
         let detail = format!("its connections to / get the vhost {root}");
-        let is_in_use = known.is_some() || (cluster.users.contains(user) && cluster.grantees.contains(user));
+        let is_in_use = known.is_some() || (cluster.users.contains(user) && cluster.rules.contains_key(user));
         let step = if known == Some(root) {
             Step::new(subject, KEEP, detail, Work::Nothing)
         } else if is_in_use && !permitted.contains(user) {

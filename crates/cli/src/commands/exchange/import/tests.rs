@@ -2,7 +2,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 use tidelog_client::admin::Argument;
-use tidelog_toolkit::admin::new_policy;
+use tidelog_toolkit::admin::{AclRule, new_policy};
 
 use super::plan::{Secret, Work};
 use super::*;
@@ -333,12 +333,51 @@ fn root_moves_if_needed_and_stays_where_an_earlier_import_put_it() {
     assert!(plan_at(&level_6(), &rooted("jobs", ".*"), (Some("/mail"), false)).is_err());
 }
 
+fn reading(resource: &str) -> AclRule {
+    AclRule::allow(
+        "ada",
+        tidelog_types::AclOperation::Read,
+        resource.parse().unwrap(),
+    )
+}
+
+#[test]
+fn namesake_gets_rules_only_by_the_flag() {
+    let rules_beside = |resource, are_same_users| {
+        let cluster = Inventory {
+            users: ["ada".to_owned()].into(),
+            rules: [("ada".to_owned(), vec![reading(resource)])].into(),
+            ..level_6()
+        };
+        let passwords = Passwords {
+            are_same_users,
+            ..Passwords::default()
+        };
+        let export = permitting("shop", ["^$", "^$", ".*"]).to_string();
+        let mut file = Definitions::parse(&export, None).unwrap();
+        rules(&make_plan(&mut file, &cluster, &passwords, (None, false)).unwrap()).len()
+    };
+    assert_eq!(rules_beside("topic:hr.*", false), 0);
+    assert_eq!(rules_beside("topic:hr.*", true), 2);
+    assert_eq!(rules_beside("topic:shop.*", false), 2);
+}
+
+#[test]
+fn only_a_policymaker_may_change_policies() {
+    let is_denied = |tags| {
+        let mut export = permitting("shop", [".*"; 3]);
+        export["users"][0]["tags"] = json!(tags);
+        rules(&plan_with(&export, None, false)).contains(&"alter-configs group:shop.amq.policies".to_owned())
+    };
+    assert!(is_denied("management") && !is_denied("policymaker"));
+}
+
 #[test]
 fn user_with_rules_gets_another_root_only_by_the_flag() {
     let names = BTreeSet::from(["ada".to_owned()]);
     let cluster = Inventory {
-        users: names.clone(),
-        grantees: names,
+        users: names,
+        rules: [("ada".to_owned(), vec![reading("topic:root.*")])].into(),
         ..level_6()
     };
     let left_out = |root| reasons(&plan_at(&cluster, &rooted("jobs", ".*"), (root, false)).unwrap());

@@ -26,6 +26,8 @@ pub(super) struct Passwords {
     pub(super) given: BTreeMap<String, String>,
     /// True if the file's hashes are passed over.
     pub(super) are_new: bool,
+    /// True if an existing user's password may stand for that of the file's user of its name.
+    pub(super) are_same_users: bool,
 }
 
 /// Reads lines of `USER:PASSWORD`. An error quotes nothing, because any part may be a password.
