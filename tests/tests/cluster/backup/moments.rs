@@ -136,12 +136,18 @@ async fn restore(old: &Cluster, founder: u32) -> Result<Cluster> {
     }
     let others: Vec<_> = BROKERS.into_iter().filter(|id| *id != founder).collect();
     let with = format!("--with {},{},{}", others[0], others[1], others[2]);
-    let founded = run_json(&new, &format!("recover {} {with}", dir(&new, founder as usize)))?;
+    let unasked = format!("recover {} {with}", dir(&new, founder as usize));
+    let refusal = run(&new, &unasked).err().context("no refusal")?;
+    ensure!(format!("{refusal:#}").contains("show other times"), "{refusal:#}");
+    let founded = run_json(&new, &format!("{unasked} --accept-different-times"))?;
     let cluster = founded["cluster_id"].as_str().context("an id")?;
     for id in &others {
         run(
             &new,
-            &format!("recover {} --join {cluster}", dir(&new, *id as usize)),
+            &format!(
+                "recover {} --join {cluster} --accept-different-times",
+                dir(&new, *id as usize)
+            ),
         )?;
     }
     for id in [founder, others[1], others[2]] {

@@ -2,7 +2,7 @@
 
 pub(super) mod destination;
 pub(super) mod manifest;
-mod moment;
+pub(super) mod moment;
 pub(super) mod pace;
 
 use std::collections::BTreeMap;

@@ -118,7 +118,7 @@ pub(super) fn behind(image: &ClusterImage, broker: BrokerId) -> Vec<String> {
 }
 
 /// Returns the partitions that `broker` does not hold, or is still copying.
-pub(super) fn absent(image: &ClusterImage, broker: BrokerId) -> Vec<String> {
+pub(in crate::commands) fn absent(image: &ClusterImage, broker: BrokerId) -> Vec<String> {
     names(image, |known| {
         !known.origin().contains(&broker) && !recovery::is_complete(known, broker)
     })

@@ -27,6 +27,7 @@ use uuid::Uuid;
 use self::preview::Preview;
 use super::backup::destination::{is_in_destination, sync_folder_of, write_durably};
 use super::backup::manifest::{self, Manifest};
+use super::backup::moment::absent;
 use super::backup::pace::Pace;
 use super::bucket::{AccessFlags, reporting};
 use super::confirm::{self, ConfirmFlag};
@@ -72,6 +73,9 @@ pub(crate) struct Flags {
     /// Go on although some partitions have lost acknowledged records
     #[arg(long)]
     accept_loss: bool,
+    /// Join backups that were taken at different times, although work done between them can be lost
+    #[arg(long, conflicts_with = "from")]
+    accept_different_times: bool,
     /// Go on although the old cluster may still run. It then no longer takes writes
     #[arg(long)]
     force: bool,
@@ -107,10 +111,30 @@ pub(crate) fn run(flags: &Flags) -> Result<()> {
     if let Some(backup) = backup.as_ref().filter(|_| !flags.dry_run) {
         backup.check(dir, &mut Pace::new(u64::MAX))?;
     }
+    if backup.is_some() && (flags.join.is_some() || !flags.with.is_empty()) {
+        check_times(flags)?;
+    }
     match flags.join {
         Some(cluster) => join_cluster(flags, ClusterId(cluster)),
         None => found_cluster(flags, backup.map(|backup| backup.began_ms)),
     }
+}
+
+/// Refuses to join a backup with others unless it has all partitions. Otherwise a queue's or a
+/// group's progress can be newer than the topic to which it has passed its records on.
+fn check_times(flags: &Flags) -> Result<()> {
+    let (dir, broker) = (flags.dir.as_path(), log::open(&flags.dir)?.directory().broker);
+    if flags.accept_different_times || absent(metadata_of(dir, Reach::Stored)?.image(), broker).is_empty() {
+        return Ok(());
+    }
+    let risk = "this backup lacks some partitions, and the others show other times. A record that was passed on \
+                between two backups, such as a dead letter, may count as finished although its copy is missing";
+    ensure!(
+        flags.dry_run,
+        "{risk}; restore the bucket instead, or pass --accept-different-times"
+    );
+    crate::report!("tidelog: warning: {risk}");
+    Ok(())
 }
 
 fn found_cluster(flags: &Flags, backup_began_ms: Option<i64>) -> Result<()> {
