@@ -31,10 +31,14 @@ pub(crate) fn unseen_groups(settings: &Settings, other: &str) -> Explanation {
 /// True if users are named by a `sub` that differs between the accepted applications.
 pub(crate) fn names_by_application(settings: &Settings, discovery: &Discovery) -> bool {
     let types = &discovery.subject_types_supported;
-    let mut applications = settings.audience.iter().chain([settings.console_client.as_str()]);
-    let first = applications.next();
     lists(types, "pairwise")
         && !lists(types, "public")
         && settings.user_claim.iter().next() == Some("sub")
-        && applications.any(|other| !other.is_empty() && Some(other) != first)
+        && has_several_applications(settings)
+}
+
+pub(crate) fn has_several_applications(settings: &Settings) -> bool {
+    let mut applications = settings.audience.iter().chain([settings.console_client.as_str()]);
+    let first = applications.next();
+    applications.any(|other| !other.is_empty() && Some(other) != first)
 }

@@ -10,6 +10,7 @@ use tidelog_types::UserName;
 
 use crate::error::{MAX_TOKEN_BYTES, TokenError, short};
 use crate::keys::Key;
+use crate::risks::{has_several_applications, several_names};
 use crate::settings::Settings;
 use crate::signature;
 
@@ -257,6 +258,17 @@ impl Claims {
             ));
         };
         self.check_verified(claim)?;
+        // Okta's access tokens have a login name there, and its ID tokens have this `uid`.
+        let id = self
+            .find("uid")
+            .as_str()
+            .filter(|_| claim == "sub" && self.has("cid"));
+        if id.is_some_and(|id| id != name) && has_several_applications(settings) {
+            return Err(bad_claim(
+                claim,
+                &format!("is refused, because {}", several_names(settings)),
+            ));
+        }
         let user = format!("{}:{name}", settings.prefix).parse();
         user.map_err(|error| bad_claim(claim, &format!("cannot be used: {error}")))
     }

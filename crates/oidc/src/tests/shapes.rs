@@ -64,6 +64,9 @@ fn only_an_absent_claim_falls_back_to_the_next() {
         "sso:00u1"
     );
     assert_eq!(login(&okta, json!({"sub": "00u1"})), "sso:00u1");
+    let access = json!({"sub": "ada@example.com", "uid": "00u1", "cid": "cli"});
+    assert!(login(&settings(), access.clone()).contains("several user names"));
+    assert_eq!(login(&okta, access), "sso:00u1");
     assert!(login(&okta, json!({"uid": 7})).contains("not a string"));
     assert!(login(&okta, json!({"sub": null})).contains("\"uid, sub\" is missing"));
     let by_email = with(json!({"user_claim": ["email", "sub"]}));
