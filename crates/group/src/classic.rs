@@ -188,6 +188,10 @@ impl ClassicGroup {
         replaced.map(|(name, _)| name)
     }
 
+    pub(crate) fn member_value(&self, member: &MemberId) -> Option<Arc<ClassicMember>> {
+        Some(Arc::clone(&self.members.get(member)?.value))
+    }
+
     /// Returns the topics that the members subscribe to. `None` if their metadata is not in the
     /// consumer protocol's format.
     pub(crate) fn topics(&self) -> Option<BTreeSet<TopicName>> {

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 
 use tidelog_types::{PartitionIndex, TopicIdPartition, TopicName};
 
+use crate::record::ClassicProtocol;
 use crate::topics::Topics;
 
 /// The protocol type of groups whose metadata has this format.
@@ -50,6 +51,15 @@ pub(crate) fn subscribed(mut rest: &[u8]) -> Option<BTreeSet<TopicName>> {
         found.insert(name(&mut rest)?.parse().ok()?);
     }
     Some(found)
+}
+
+/// Returns the topics that a member's protocols name, as far as they are a consumer's.
+pub fn subscribed_topics(protocol_type: &str, protocols: &[ClassicProtocol]) -> BTreeSet<TopicName> {
+    let known = protocols.iter().filter(|_| protocol_type == PROTOCOL_TYPE);
+    known
+        .filter_map(|protocol| subscribed(&protocol.metadata))
+        .flatten()
+        .collect()
 }
 
 fn name<'a>(rest: &mut &'a [u8]) -> Option<&'a str> {

@@ -94,6 +94,7 @@ pub use command::{
     OffsetToCommit, Poll, PollResponse, Reply,
 };
 pub use config::GroupConfig;
+pub use consumer_protocol::subscribed_topics;
 pub use coordinator::Coordinator;
 pub use description::{GroupDescription, GroupSummary, MemberDescription, NamedOffset};
 pub use ids::{

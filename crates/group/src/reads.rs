@@ -12,7 +12,7 @@ use crate::holds::{self, Needs};
 use crate::ids::{GroupEpoch, MemberEpoch, MemberId, Partitions};
 use crate::positions::Positions;
 use crate::progress::GroupPositions;
-use crate::record::{ClassicValue, CommittedOffset, MemberValue};
+use crate::record::{ClassicMember, ClassicValue, CommittedOffset, MemberValue};
 use crate::subscription::Subscription;
 use crate::{consumer_protocol, decide, errors};
 
@@ -104,6 +104,16 @@ impl Coordinator {
             .map(|name| self.committed.subscribers(name));
         self.committed.groups_with_offsets_in(topic).next().is_some()
             || subscribers.is_some_and(|groups| !groups.is_empty())
+    }
+
+    /// Returns a classic group's protocol type, and the metadata that this member has sent.
+    pub fn classic_member(
+        &self,
+        group: &GroupId,
+        member: &MemberId,
+    ) -> Option<(Arc<str>, Arc<ClassicMember>)> {
+        let group = self.classic.with_members(group)?;
+        Some((Arc::clone(&group.protocol_type), group.member_value(member)?))
     }
 
     /// Returns up to `max` groups with ids greater than `after`, in id order.

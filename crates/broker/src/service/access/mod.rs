@@ -34,7 +34,7 @@ use std::sync::Arc;
 use tidelog_cluster::image::{ClusterImage, TopicImage};
 use tidelog_cluster::level;
 pub use tidelog_cluster::security::Operation;
-use tidelog_group::Subscription;
+use tidelog_group::{Subscription, Topics};
 use tidelog_types::{Actor, ErrorCode, GroupId, Refusal, TopicName, TransactionalId, UserName};
 
 use self::authorizer::{RefusalKind, Right, SecurityMode};
@@ -185,19 +185,25 @@ impl Caller {
         self.require(Right::ProducerId)
     }
 
-    /// Refuses a member that may not read its group, or may not describe every topic that its
-    /// subscription can cover.
+    /// Refuses a member that may not read its group and topics, or may not describe every topic
+    /// that its pattern can cover. It would keep partitions from the others.
     pub(super) fn authorize_member(
         &self,
         group: &GroupId,
-        subscription: &Subscription,
+        (subscription, topics): (&Subscription, &Topics),
     ) -> Result<(), Refusal> {
         self.authorize_group(Operation::Read, group)?;
-        for topic in subscription.topics() {
-            self.require(Right::Topic(Operation::Describe, topic.as_str()))?;
+        let read = |topic: &TopicName| self.authorize_offsets(Operation::Read, topic);
+        subscription.topics().iter().try_for_each(read)?;
+        let Some(prefix) = subscription.pattern_prefix() else {
+            return Ok(());
+        };
+        self.require(Right::Pattern(prefix))?;
+        if self.is_allowed(Right::Topics(Operation::Read, prefix)) {
+            return Ok(());
         }
-        let prefix = subscription.pattern_prefix();
-        prefix.map_or(Ok(()), |prefix| self.require(Right::Pattern(prefix)))
+        let matches = subscription.resolve(topics).into_iter();
+        matches.filter_map(|id| topics.name(id)).try_for_each(read)
     }
 
     /// True if [`Self::authorize`] would succeed.

@@ -230,7 +230,7 @@ fn pattern_needs_describe_on_its_whole_prefix() {
         let pattern = Subscription::new([].into(), Some(source.to_owned()), AssignorName::default());
         let group = "shipping".parse().unwrap();
         rig.caller("billing")
-            .authorize_member(&group, &pattern.unwrap())
+            .authorize_member(&group, (&pattern.unwrap(), &Topics::default()))
             .is_ok()
     };
     let patterns = ["orders-us.*", "orders-.*", "orders-us.*|x", ".*"];

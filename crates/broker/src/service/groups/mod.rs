@@ -9,6 +9,7 @@ mod rights;
 mod rounds;
 mod starting;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,13 +17,14 @@ use tidelog_cluster::image::ClusterImage;
 use tidelog_cluster::level;
 use tidelog_fair::{Cpu, Limit, Pool, Resources};
 use tidelog_group::{
-    ClassicRequest, ClassicResponse, Command, GroupConfig, GroupDescription, GroupSummary, InstanceId, Join,
-    MemberEpoch, MemberId, Poll, PollResponse, Reply, RequestId, StreamId, Subscription, Topics,
+    ClassicRequest, ClassicResponse, Command, Coordinator, GroupConfig, GroupDescription, GroupSummary,
+    InstanceId, Join, MemberEpoch, MemberId, Poll, PollResponse, Reply, RequestId, StreamId, Subscription,
+    Topics, subscribed_topics,
 };
 use tidelog_types::limits::MAX_PAGE_SIZE;
 use tidelog_types::printable::is_printable;
 use tidelog_types::{
-    BrokerId, ErrorCode, GroupId, LeaderEpoch, PartitionIndex, Refusal, TopicIdPartition,
+    BrokerId, ErrorCode, GroupId, LeaderEpoch, PartitionIndex, Refusal, TopicIdPartition, TopicName,
     coordinator_partition,
 };
 
@@ -202,7 +204,7 @@ impl<L: StateLog> GroupService<L> {
         (group, subscription): (&GroupId, &Subscription),
         stream: &'a MemberStream,
     ) -> Result<&'a MemberStream, Refusal> {
-        caller.authorize_member(group, subscription)?;
+        caller.authorize_member(group, (subscription, &self.topics()))?;
         Ok(stream)
     }
 
@@ -242,7 +244,7 @@ impl<L: StateLog> GroupService<L> {
         subscription: &Subscription,
         poll: Poll,
     ) -> Result<PollResponse, Refusal> {
-        caller.authorize_member(&poll.group, subscription)?;
+        caller.authorize_member(&poll.group, (subscription, &self.topics()))?;
         let (group, poll) = (poll.group.clone(), Box::new(poll));
         self.poll_reply(&group, |request| Command::Poll {
             request,
@@ -330,7 +332,7 @@ impl<L: StateLog> GroupService<L> {
     }
 
     fn checked(&self, caller: &Caller, request: JoinRequest) -> Result<Join, Refusal> {
-        caller.authorize_member(&request.group, &request.subscription)?;
+        caller.authorize_member(&request.group, (&request.subscription, &self.topics()))?;
         self.check_name(&request.group, ErrorCode::GroupIdNotFound)?;
         if let Some(member) = &request.member {
             check_printable("member", member.as_str())?;
@@ -370,6 +372,10 @@ impl<L: StateLog> GroupService<L> {
             check_printable("member", join.fresh.as_str())?;
         }
         level::check_classic_groups(&self.image())?;
+        if caller.is_restricted() {
+            let topics = self.classic_topics(group, &classic).await;
+            (topics.iter()).try_for_each(|topic| caller.authorize_offsets(Operation::Read, topic))?;
+        }
         let user = caller.creator(&self.image());
         let command = |request| {
             Command::Classic {
@@ -386,6 +392,21 @@ impl<L: StateLog> GroupService<L> {
             }
         })
         .await
+    }
+
+    /// Returns the topics of a classic member that joins, or renews its session.
+    async fn classic_topics(&self, group: &GroupId, request: &ClassicRequest) -> BTreeSet<TopicName> {
+        match request {
+            ClassicRequest::Join(join) => subscribed_topics(&join.protocol_type, &join.protocols),
+            ClassicRequest::Heartbeat { member, .. } => {
+                let member = member.clone();
+                let read = move |all: &Coordinator, group: &GroupId| Ok(all.classic_member(group, &member));
+                // The heartbeat itself reports a coordinator that does not serve.
+                let found = self.groups.read(group, read).await.ok().flatten();
+                found.map_or_default(|(kind, member)| subscribed_topics(&kind, &member.protocols))
+            }
+            ClassicRequest::Sync(_) | ClassicRequest::Leave(_) => BTreeSet::new(),
+        }
     }
 
     /// Lists this broker's groups with ids after `after`, sorted by id, and reports whether there

@@ -184,7 +184,7 @@ fn group_rows() -> Vec<Row> {
                 group_id: t.group.to_owned(),
             }
         }),
-        row("Groups.Session", &[Group(Read), Topic(Describe)], async |t| {
+        row("Groups.Session", &[Group(Read), Topic(Read)], async |t| {
             let requests = stream::iter([join(t.group, to_topic(t.topic))]);
             first(t.rig.user.groups().session(requests).await).await
         }),

@@ -293,9 +293,7 @@ fn member_rows() -> Vec<Row> {
                 group_id: named(t.group)
             }),
         }),
-        row(&[Group(Read), Topic(Describe)], |t| {
-            consumer_join(t.group, t.topic)
-        }),
+        row(&[Group(Read), Topic(Read)], |t| consumer_join(t.group, t.topic)),
         row(&[Group(Read)], |t| {
             consumer_join(t.group, t.topic).with_member_epoch(-1)
         }),

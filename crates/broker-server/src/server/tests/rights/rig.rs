@@ -139,7 +139,11 @@ impl Rig {
     /// Changes the security metadata, and waits until the broker has applied the change.
     pub(super) async fn edit(&self, edits: Vec<Edit>) {
         let metadata = &self.broker.server.metadata;
-        let proposal = proposal::alter_security(AlterSecurity { edits, now_ms: 0 });
+        let proposal = proposal::alter_security(AlterSecurity {
+            edits,
+            now_ms: 0,
+            own_ms: 0,
+        });
         let outcome = metadata.propose(proposal, TIMEOUT).await.unwrap();
         outcome.result.unwrap();
         assert!(metadata.wait_for_index(outcome.index).await);

@@ -2,7 +2,9 @@
 
 use std::assert_matches;
 
-use tidelog_cluster::security::Operation::{Read, Write};
+use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
+use kafka_protocol::messages::{HeartbeatRequest, JoinGroupRequest};
+use tidelog_cluster::security::Operation::{Describe, Read, Write};
 use tidelog_cluster::security::{Resource, Rule};
 use tidelog_proto::v1;
 use tidelog_proto::v1::session_event::Event;
@@ -161,6 +163,16 @@ async fn kafka_member_is_checked_with_every_heartbeat() {
     for (rules, pattern, expected) in [
         (member_rules().to_vec(), None, 0),
         (member_rules().to_vec(), everything(), 29),
+        (
+            vec![group.clone(), allow(Describe, Resource::Topic(TOPIC))],
+            None,
+            29,
+        ),
+        (
+            vec![group.clone(), allow(Describe, Resource::Topic("*"))],
+            everything(),
+            29,
+        ),
         (vec![group], None, 29),
         (vec![topic], None, 30),
     ] {
@@ -178,4 +190,38 @@ async fn kafka_member_is_checked_with_every_heartbeat() {
     rig.set_rules(member_rules()).await;
     let at_once = consumer_join(GROUP, TOPIC).with_subscribed_topic_regex(everything());
     assert_eq!(kafka.call(1, &at_once).await.error_code, 29);
+}
+
+#[tokio::test]
+async fn classic_member_that_loses_its_topic_can_neither_stay_nor_join() {
+    let rig = Rig::start().await;
+    let mut kafka = rig.kafka().await;
+    let subscription = [&[0, 0, 0, 0, 0, 1, 0, TOPIC.len() as u8], TOPIC.as_bytes()].concat();
+    let protocol = JoinGroupRequestProtocol::default()
+        .with_name(named("range"))
+        .with_metadata(subscription.into());
+    let join = JoinGroupRequest::default()
+        .with_group_id(named("classic"))
+        .with_session_timeout_ms(60_000)
+        .with_protocol_type(named("consumer"))
+        .with_protocols(vec![protocol]);
+    let rules = |operation| {
+        [
+            allow(Read, Resource::Group("classic")),
+            allow(operation, Resource::Topic(TOPIC)),
+        ]
+    };
+    rig.set_rules(rules(Read)).await;
+    let joined = kafka.call(0, &join).await;
+    let heartbeat = HeartbeatRequest::default()
+        .with_group_id(named("classic"))
+        .with_member_id(joined.member_id)
+        .with_generation_id(joined.generation_id);
+    assert_eq!(
+        (joined.error_code, kafka.call(0, &heartbeat).await.error_code),
+        (0, 0)
+    );
+    rig.set_rules(rules(Describe)).await;
+    assert_eq!(kafka.call(0, &heartbeat).await.error_code, 29);
+    assert_eq!(kafka.call(0, &join).await.error_code, 29);
 }
