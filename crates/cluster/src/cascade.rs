@@ -14,13 +14,14 @@ use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{BrokerId, QueueId, UserName};
 
 use crate::change::Change;
+use crate::configs::FormerQueues;
 use crate::image::{ClusterImage, MetadataIndex, TopicImage};
-use crate::level::SIXTH;
-use crate::own_topic;
+use crate::level::{SEVENTH, SIXTH};
 use crate::purge::{Purge, purged};
 use crate::queue::{QueueEnd, QueueImage};
 use crate::route::delay_queue;
 use crate::routing::{Binding, ConsumerId, Destination, Entry, ExchangeName, Key, MemoryQueueId, Stamp};
+use crate::{own_topic, ways};
 
 /// A decision in several steps, each of which sees the changes of the earlier ones.
 pub(crate) struct Draft {
@@ -120,12 +121,20 @@ impl Draft {
             self.extend(purged(&self.image, self.image.index, &[topic], Purge::AtOnce));
         }
         let is_holding = queue.settings.holds_retention && self.image.feature_level >= SIXTH;
-        let own = queue.extras.own_topic.filter(|_| is_holding);
-        if let Some(topic) = own.and_then(|id| self.image.topic(id).or_else(|| self.image.deleted_topic(id)))
-        {
-            let mut topic = TopicImage::clone(topic);
-            topic.configs = topic.configs.with_former_hold(true);
-            self.extend(vec![topic.to_change()]);
+        for id in queue.topics.iter().map(|topic| topic.id) {
+            let Some(old) = self.image.topic(id).or_else(|| self.image.deleted_topic(id)) else {
+                continue;
+            };
+            let mut topic = TopicImage::clone(old);
+            let former = FormerQueues {
+                has_read: self.image.feature_level >= SEVENTH,
+                ..old.configs.former_queues().clone()
+            };
+            let was_held = old.configs.was_held() || (is_holding && queue.extras.own_topic == Some(id));
+            topic.configs = (topic.configs.with_former_hold(was_held)).with_former_queues(former);
+            if topic.configs != old.configs {
+                self.extend(vec![topic.to_change()]);
+            }
         }
     }
 
@@ -134,6 +143,10 @@ impl Draft {
         let Some(mut queue) = self.image.live_queue(id).cloned() else {
             return;
         };
+        if self.image.feature_level >= SEVENTH {
+            let topics = ways::after_deletion(&self.image, id);
+            self.extend(topics.iter().map(TopicImage::to_change).collect());
+        }
         if may_owe(&self.image, &queue) {
             let since = self.image.index;
             Arc::make_mut(&mut queue).extras.ending = Some(QueueEnd {

@@ -255,6 +255,8 @@ pub struct AlterSecurity {
     /// Tokens and revoked certificates that ended before this time are dropped. In milliseconds
     /// since 1970.
     pub now_ms: i64,
+    /// The broker's own time if it knows no cluster time, so that `now_ms` is 0. Otherwise 0.
+    pub own_ms: i64,
 }
 
 /// See [`Command::CreateQueue`].

@@ -11,6 +11,7 @@ use std::time::Duration;
 pub use tidelog_types::setting::topic::*;
 use tidelog_types::{ErrorCode, LeaderEpoch, RecordPart, Refusal, SchemaValidation};
 
+pub use self::former::{FormerQueues, FormerSource};
 pub use self::mirrored::MirrorMark;
 pub(crate) use self::values::FILE_CONFIGS;
 pub use self::values::{WITHOUT_EFFECT, with_lowercase_flags};
@@ -18,6 +19,7 @@ use self::values::{check_name, invalid, quoted, validate};
 use crate::ids::FeatureLevel;
 
 pub mod bucket;
+mod former;
 mod mirrored;
 mod values;
 
@@ -90,6 +92,7 @@ pub struct TopicConfigs {
     /// count as the default of new topics.
     is_retention_chosen: bool,
     was_held: bool,
+    former_queues: FormerQueues,
     renamed_ms: Option<i64>,
     first_epoch: LeaderEpoch,
     /// It is not in `set`, because Kafka's AlterConfigs would remove it by omission.
@@ -274,6 +277,7 @@ impl TopicConfigs {
         Ok(changed
             .with_chosen_retention(is_chosen && records_choice)
             .with_former_hold(was_held)
+            .with_former_queues(self.former_queues.clone())
             .with_renamed_ms(self.renamed_ms)
             .with_first_epoch(self.first_epoch))
     }
@@ -300,6 +304,7 @@ impl TopicConfigs {
             set,
             is_retention_chosen: false,
             was_held: false,
+            former_queues: FormerQueues::default(),
             renamed_ms: None,
             first_epoch: LeaderEpoch(0),
             mirror: None,
@@ -321,6 +326,18 @@ impl TopicConfigs {
     pub const fn with_chosen_retention(mut self, is_chosen: bool) -> Self {
         self.is_retention_chosen = is_chosen;
         self
+    }
+
+    #[must_use]
+    pub fn with_former_queues(self, former_queues: FormerQueues) -> Self {
+        Self {
+            former_queues,
+            ..self
+        }
+    }
+
+    pub const fn former_queues(&self) -> &FormerQueues {
+        &self.former_queues
     }
 
     #[must_use]

@@ -112,6 +112,7 @@ mod testing;
 pub mod upkeep;
 pub mod voters;
 pub mod voting;
+pub mod ways;
 
 pub use broker::{BrokerImage, DiskPace};
 pub use cascade::may_owe;

@@ -4,10 +4,10 @@
 
 use std::sync::Arc;
 
-use tidelog_types::{TopicId, TopicName};
+use tidelog_types::{ErrorCode, Refusal, TopicId, TopicName};
 
 use crate::change::Change;
-use crate::image::ClusterImage;
+use crate::image::{ClusterImage, TopicImage};
 use crate::level::SEVENTH;
 use crate::queue::extras::SQS_NOTE;
 use crate::queue::{MAX_QUEUE_TOPICS, QueueImage, QueueTopic};
@@ -49,7 +49,33 @@ pub(crate) fn after_creation(image: &ClusterImage, name: &TopicName, id: TopicId
         });
         (queue.topics.len() <= MAX_QUEUE_TOPICS).then(|| Change::Queue(Arc::new(queue)))
     };
-    waiting_for(image, name).filter_map(attach).collect()
+    let queues = waiting_for(image, name).filter(|queue| !queue.has_topic(id));
+    queues.filter_map(attach).collect()
+}
+
+/// Gives a topic that is restored as `name` to the queues that wait for that name. Refuses if one
+/// of them has gone on to a later topic, and so has forgotten which records it has finished.
+pub(crate) fn after_restore(
+    image: &ClusterImage,
+    topic: &TopicImage,
+    name: &TopicName,
+) -> Result<Vec<Change>, Refusal> {
+    let mut queues = waiting_for(image, name).filter(|queue| !queue.has_topic(topic.id));
+    match queues.next() {
+        Some(queue) if topic.name == *name => {
+            let text = format!(
+                "topic {name} was not restored, because queue \"{}\" has read another topic of that name, and \
+                 does not know which records of this one are finished",
+                queue.name
+            );
+            Err(Refusal::new(ErrorCode::InvalidRequest, text).with_advice(
+                "delete that queue, restore the topic, and create the queue again with --from; or restore it \
+                 under another name",
+            ))
+        }
+        Some(_) => Ok(after_creation(image, name, topic.id)),
+        None => Ok(Vec::new()),
+    }
 }
 
 /// Lets the queues of these topics remember their names.

@@ -187,10 +187,27 @@ impl QueueImage {
         self.declaration_in_force()?.options.expires
     }
 
+    /// True if SQS's retention deletes unfinished messages, and no user has confirmed that.
+    fn expires_as_at_sqs(&self) -> bool {
+        self.extras.notes.contains_key(extras::SQS_NOTE)
+            && !self.configs.contains_key(configs::RETENTION_HOLD)
+    }
+
     /// Refuses a declaration that contradicts this queue.
     pub fn check_declaration(&self, received: &QueueDeclaration) -> Result<(), Refusal> {
         match self.declaration() {
             Some(first) => first.check_equivalent(received),
+            None if received.durable
+                && self.expires_as_at_sqs()
+                && received.options.message_ttl.is_none() =>
+            {
+                let text = format!(
+                    "queue \"{}\" was created by SQS, and drops messages after its MessageRetentionPeriod",
+                    self.name
+                );
+                Err(Refusal::new(ErrorCode::InvalidConfig, text)
+                    .with_advice("run `tidelog queue alter` with --hold to keep them, or with --no-hold"))
+            }
             None => received.check_met_by(&self.configs),
         }
     }

@@ -152,6 +152,36 @@ async fn broken_connection_releases_records_before_their_locks_end() -> Result<(
 
 /// Returns the epoch of the finalized features, the level of `share.version` among them, and the
 /// error code of a request to set it to 2.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn topic_that_is_created_after_its_consumer_is_read_from_its_start() -> Result<()> {
+    let (cluster, address) = serve(&[]).await?;
+    let client = &mut KafkaClient::connect(&address).await?;
+    let join = ShareGroupHeartbeatRequest::default()
+        .with_group_id(GroupId("q".into()))
+        .with_member_id("m".into())
+        .with_subscribed_topic_names(Some(vec![tidelog_tests::steps::kafka::topic("t")]));
+    let mut beat = async || {
+        wait::until("a heartbeat", TIMEOUT, async || {
+            let response = client.call(1, &join).await?;
+            ensure!(response.error_code == 0, "{response:?}");
+            Ok(())
+        })
+        .await
+    };
+    beat().await?;
+    let tidelog = Program::of(&cluster);
+    tidelog.ok(&["topic", "create", "t", "-p", "1"])?;
+    ensure!(
+        tidelog
+            .run_with_input(&["produce", "t"], "early\n")?
+            .status
+            .success()
+    );
+    beat().await?;
+    assert_eq!(await_records(client, "m", 0).await?, [(0, 0, 1)]);
+    Ok(())
+}
+
 async fn share_version(client: &mut KafkaClient) -> Result<(i64, Option<i16>, i16)> {
     let update = FeatureUpdateKey::default()
         .with_feature("share.version".into())

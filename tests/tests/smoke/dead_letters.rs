@@ -189,11 +189,8 @@ async fn move_keeps_order_and_repeats_nothing(client: &Client, sqs: &SqsClient) 
     }
     trim(client, "ordered", 2).await?;
     queue.admin.delete_queue("ordered-dead").await?;
-    queue
-        .admin
-        .tools()
-        .alter_queue("ordered", dead_letters_to("ordered-dead"))
-        .await?;
+    let again = NewQueue::new("ordered-dead", ["ordered-dead"]).config("share.auto.offset.reset", "earliest");
+    queue.admin.create_queue(again).await?;
     assert_eq!(queue.move_back(sqs).await?["Status"], "COMPLETED");
     accept("trimmed").await?;
     accept("kept").await?;
@@ -437,7 +434,7 @@ async fn lost_dead_letter_queue(client: &Client, cluster: &Cluster) -> Result<()
     queue.kill(queue.record("second")).await?;
     until_metric(2).await?;
     until_warning(&tidelog, "queue \"pay\" has unread dead letters").await?;
-    tidelog.ok(&["queue", "alter", "pay", "--dead-letters", "pay-dead"])?;
+    tidelog.ok(&["queue", "create", "pay-dead", "--from", "beginning"])?;
     tidelog.ok(&["queue", "redrive", "pay", "--yes"])?;
     assert_eq!(
         queue.next(HOUR).await?.record.offset,

@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use kafka_protocol::messages::{GroupId, ShareGroupHeartbeatRequest};
 use serde_json::{Value, json};
 use tidelog_client::Client;
-use tidelog_tests::amqp::methods::{Flag, declare, purge};
+use tidelog_tests::amqp::methods::{Flag, declare, delete};
 use tidelog_tests::clocks::WrongClocks;
 use tidelog_tests::cluster::{Cluster, READY};
 use tidelog_tests::kafka::{self, KafkaClient};
@@ -199,7 +199,14 @@ async fn default_retention_waits_for_a_share_consumer_and_in_a_declared_queues_t
     site.write("shared")?;
     site.write("declared")?;
     site.consume("declared", &["-n", "1"])?;
-    owner.call(purge("declared")).await?;
+    // The topic stays for its group, and the next queue of this name adopts it.
+    owner
+        .call_all([delete("declared"), declare("declared", Flag::Durable)])
+        .await?;
+    site.program
+        .ok(&["queue", "create", "jobs", "--dead-letters", "unread"])?;
+    site.program.ok(&["queue", "delete", "unread", "--yes"])?;
+    site.write("unread")?;
     site.fill("chosen", &["--config", "retention.ms=7d"])?;
 
     site.go_to_day(8).await?;
@@ -208,8 +215,13 @@ async fn default_retention_waits_for_a_share_consumer_and_in_a_declared_queues_t
     site.until_figure("declared", "oldest_partition", json!(0))
         .await?;
     assert_eq!(
-        [site.log_start("shared")?, site.log_start("declared")?].map(|start| start.as_u64() <= Some(1)),
-        [true; 2]
+        [
+            site.log_start("shared")?,
+            site.log_start("declared")?,
+            site.log_start("unread")?
+        ]
+        .map(|start| start.as_u64() <= Some(1)),
+        [true; 3]
     );
     disk.fill(55 << 20)?;
     site.until_empty("shared").await

@@ -31,6 +31,10 @@ async fn no_name_or_header_passes_for_another() -> Result<()> {
             "subscription",
             subscription_returns_to_a_topic_that_stayed(client, sqs).boxed_local(),
         ),
+        (
+            "SQS's retention",
+            durable_declaration_of_an_sqs_queue(cluster, sqs).boxed_local(),
+        ),
         ("user-id", forged_user(cluster, client).boxed_local()),
         ("message ids", unchecked_ids(client).boxed_local()),
         ("old times", time_before_1970(client).boxed_local()),
@@ -49,6 +53,9 @@ async fn no_message_goes_without_a_choice() -> Result<()> {
     second_death(cluster, client, tidelog)
         .await
         .context("second death")?;
+    second_dead_letter_queue(tidelog, &SqsClient::of(cluster)?)
+        .await
+        .context("second dead-letter queue")?;
     costly_filter(&SqsClient::of(cluster)?).await.context("filter")
 }
 
@@ -77,6 +84,19 @@ async fn misspelt_vhost(cluster: &Cluster) -> Result<()> {
     right.call(declare("orders", Durable)).await?;
     right.write(&unroutable, &text("dropped")).await?;
     right.put("", "orders", "taken").await?;
+    // A vhost may have only built-in exchanges, whose subscribers come and go.
+    let mut sensor = open(cluster, "sensors").await?;
+    let Method::BasicPublish(to_queue) = &unroutable else {
+        anyhow::bail!("no publish");
+    };
+    let to_all = Publish {
+        exchange: "amq.topic".to_owned(),
+        ..to_queue.clone()
+    };
+    sensor
+        .write(&Method::BasicPublish(to_all), &text("unheard"))
+        .await?;
+    ensure!(!sensor.offer("amq.topic", "heat", "returned").await?);
     let mut wrong = open(cluster, "shpo").await?;
     ensure!(!wrong.offer("", "orders", "returned").await?);
     wrong.write(&unroutable, &text("refused")).await?;
@@ -138,6 +158,37 @@ async fn subscription_returns_to_a_topic_that_stayed(client: &Client, sqs: &SqsC
         .call("ReceiveMessage", &json!({"QueueUrl": url("replaced")}))
         .await?;
     ensure!(received["Messages"][0].is_object(), "{received}");
+    Ok(())
+}
+
+async fn durable_declaration_of_an_sqs_queue(cluster: &Cluster, sqs: &SqsClient) -> Result<()> {
+    sqs.call("CreateQueue", &json!({"QueueName": "mixed"})).await?;
+    let mut sender = open(cluster, "/").await?;
+    let closure = sender.refusal(declare("mixed", Durable)).await?;
+    ensure!(closure.text.contains("MessageRetentionPeriod"), "{closure}");
+    Program::of(cluster).ok(&words("queue alter mixed --hold"))?;
+    sender.declare("mixed", Durable).await.map(drop)
+}
+
+/// Only a user knows whether the letters in a topic that has outlasted its queue are finished.
+async fn second_dead_letter_queue(tidelog: &Program, sqs: &SqsClient) -> Result<()> {
+    tidelog.ok(&words("queue create mails --dead-letters undelivered"))?;
+    tidelog.ok(&words("queue send undelivered old"))?;
+    tidelog.ok(&words("queue delete undelivered --yes"))?;
+    for line in [
+        "queue create undelivered",
+        "queue alter mails --dead-letters undelivered",
+    ] {
+        let shown = String::from_utf8(tidelog.run(&words(line))?.stderr)?;
+        ensure!(shown.contains("--from beginning"), "{line}: {shown}");
+    }
+    let created = sqs
+        .call("CreateQueue", &json!({"QueueName": "undelivered"}))
+        .await;
+    let error = created.err().context("no refusal")?;
+    ensure!(format!("{error:#}").contains("may have finished"), "{error:#}");
+    tidelog.ok(&words("queue create undelivered --from beginning"))?;
+    ensure!(tidelog.ok(&words("queue peek undelivered"))?.contains("old"));
     Ok(())
 }
 

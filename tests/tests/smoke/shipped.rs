@@ -1,4 +1,4 @@
-//! Checks how the program was built.
+//! Checks how the program was built, and a script that ships with it.
 
 use std::path::Path;
 use std::process::Command;
@@ -48,4 +48,26 @@ async fn unoptimised_broker_and_benchmark_warn_of_their_speed() -> Result<()> {
         Ok(())
     })
     .await
+}
+
+#[tokio::test]
+async fn chart_refuses_an_upgrade_while_a_broker_is_down() -> Result<()> {
+    let mut cluster = Cluster::start(3).await?;
+    Program::of(&cluster).ok(&["topic", "create", "orders"])?;
+    let script = include_str!("../../../deploy/helm/tidelog/scripts/check-in-sync.sh");
+    let mut hook = Command::new("sh");
+    hook.args(["-c", &format!("tidelog() {{ \"$0\" \"$@\"; }}\n{script}")])
+        .arg(binary()?)
+        .env("TIDELOG_BOOTSTRAP", cluster.bootstrap().join(","));
+    let mut until_status = async |code| {
+        wait::until("the hook's verdict", READY, async || {
+            let output = hook.output()?;
+            ensure!(output.status.code() == Some(code), "{output:?}");
+            Ok(())
+        })
+        .await
+    };
+    until_status(0).await?;
+    cluster.broker(3).stop().await?;
+    until_status(1).await
 }

@@ -123,6 +123,7 @@ pub(super) fn restore(image: &ClusterImage, restore: &RestoreTopic) -> Decision 
         let election = Election::of(registration, unclean_allowed).with_isr(alive);
         partition_change_or_epoch(partition, election, image)
     }));
+    changes.extend(crate::namesakes::after_restore(image, topic, name)?);
     Ok((changes, CommandOutput::TopicRestored { name: name.clone() }))
 }
 

@@ -288,6 +288,10 @@ fn check_dead_letter_topic(image: &ClusterImage, queue: &QueueImage, is_new: boo
     let (why, advice) = match image.topic_by_name(name) {
         _ if image.is_internal(name) => ("it is an internal topic", "choose another topic"),
         None if is_new => ("it does not exist", "create it first"),
+        Some(topic) if is_new && topic.is_compacted() && image.feature_level >= crate::level::SEVENTH => (
+            "it is compacted, and so would keep only the newest letter of each key",
+            "choose another topic",
+        ),
         Some(topic) if queue.has_topic(topic.id) => {
             ("the queue already consumes from it", "choose another topic")
         }

@@ -38,7 +38,7 @@ pub(super) fn alter(image: &ClusterImage, alter: &AlterSecurity) -> Decision {
         if let Edit::DeleteUser(name) = edit
             && image.feature_level >= crate::level::SEVENTH
         {
-            draft.remember_deletion(name, alter.now_ms)?;
+            draft.remember_deletion(name, alter.now_ms.max(alter.own_ms))?;
         }
         draft.apply(edit)?;
         for rule in kept {

@@ -86,6 +86,10 @@ pub(super) fn create(image: &ClusterImage, create: &CreateTopic) -> Decision {
         configs = configs.with_default_retention();
     }
     configs.check_replicas(replication_factor)?;
+    let sender = image.dead_letter_sources(name.as_str()).next();
+    if let Some(queue) = sender.filter(|_| configs.is_compacted() && image.feature_level >= level::SEVENTH) {
+        return Err(not_compactable(name, &loses_messages(queue)));
+    }
     let configs = configs.with_first_epoch(first_epoch::of_name(image, name));
 
     let mut changes = vec![Change::Topic {
@@ -480,12 +484,20 @@ fn check_compactable(image: &ClusterImage, topic: &TopicImage) -> Result<(), Ref
         .or_else(|| image.dead_letter_sources(topic.name.as_str()).next());
     let why = match owner.filter(|_| image.feature_level >= level::SIXTH) {
         _ if is_routed => "its bound queue would keep only the newest message of each routing key".to_owned(),
-        Some(queue) => format!(
-            "queue {} would lose all but the newest message of each key",
-            queue.name
-        ),
+        Some(queue) => loses_messages(queue),
         None => return Ok(()),
     };
-    let text = format!("topic {} cannot be compacted, because {why}", topic.name);
-    Err(Refusal::new(ErrorCode::InvalidConfig, text).with_advice("limit it with retention.ms instead"))
+    Err(not_compactable(&topic.name, &why))
+}
+
+fn loses_messages(queue: &crate::queue::QueueImage) -> String {
+    format!(
+        "queue {} would lose all but the newest message of each key",
+        queue.name
+    )
+}
+
+fn not_compactable(topic: &TopicName, why: &str) -> Refusal {
+    let text = format!("topic {topic} cannot be compacted, because {why}");
+    Refusal::new(ErrorCode::InvalidConfig, text).with_advice("limit it with retention.ms instead")
 }

@@ -21,6 +21,7 @@ const COUNTED_TAGS_LEVEL: FeatureLevel = FeatureLevel(6);
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Indexes {
     compacted: OrdSet<TopicId>,
+    with_former_sources: OrdSet<TopicId>,
     deleted_by_name: Relation<TopicName, TopicId>,
     restore_deadlines: OrdSet<(i64, TopicId)>,
     purged: OrdSet<TopicId>,
@@ -44,6 +45,9 @@ impl Indexes {
         let (creator, count) = (topic.creator.as_ref(), topic.partitions.len());
         self.topics.change(creator, before, after);
         self.partitions.change(creator, before * count, after * count);
+        if !topic.configs.former_queues().sources.is_empty() {
+            set_member(&mut self.with_former_sources, topic.id, is_present);
+        }
         if let Some(deletion) = topic.deletion {
             self.deleted_by_name.set(topic.name.clone(), topic.id, is_present);
             set_member(
@@ -125,6 +129,10 @@ impl ClusterImage {
         }
         let checked = self.holdings(space).check(space, creator, after - before);
         checked.map_err(|full| full.with_advice("remove unused ones, or shorten their tags and policies"))
+    }
+
+    pub(crate) fn has_former_sources(&self) -> bool {
+        !self.indexes.with_former_sources.is_empty()
     }
 
     /// Returns the topics that replicas compact, ordered by id.

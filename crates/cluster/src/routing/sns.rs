@@ -238,7 +238,7 @@ pub(crate) fn as_attribute(header: &Value) -> (&'static str, String) {
 }
 
 /// Returns the redrive queue of a binding that is a subscription.
-pub(crate) fn redrive_queue(binding: &Binding) -> Option<QueueId> {
+pub fn redrive_queue(binding: &Binding) -> Option<QueueId> {
     binding
         .arguments
         .get(REDRIVE_ID)?

@@ -9,7 +9,7 @@ use tidelog_types::{AccessKeyId, UserName};
 
 use super::credentials::{AccessKey, Digest, Token, User};
 use super::entry::{Entry, Key, Quota};
-use super::rule::{Grantee, Operation, Resource, ResourceType, Rule};
+use super::rule::{Grantee, Operation, PatternType, Resource, ResourceType, Rule};
 use super::rules::Rules;
 use crate::maps::{OrdMap, OrdSet, Relation, differing_keys, set_member};
 
@@ -30,8 +30,20 @@ pub struct SecurityImage {
 }
 
 impl SecurityImage {
-    pub(crate) fn has_denies(&self) -> bool {
-        self.rules.deny_count > 0
+    pub(crate) fn has_topic_denies(&self) -> bool {
+        !self.rules.topic_denies.is_empty()
+    }
+
+    /// Iterates over the rules that keep somebody from reading this topic or exchange.
+    pub(crate) fn read_denies<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a Rule> {
+        let denies = self.rules.topic_denies.iter().map(|rule| &**rule);
+        denies.filter(move |rule| {
+            let covers = match rule.pattern_type {
+                PatternType::Prefixed => name.starts_with(&*rule.name),
+                PatternType::Literal => [name, Rule::ANY_NAME].contains(&&*rule.name),
+            };
+            covers && matches!(rule.operation, Operation::Read | Operation::All)
+        })
     }
 
     /// Returns the user with this name.

@@ -14,7 +14,7 @@ use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{AclHost, UserName};
 
 use super::rule::{Grantee, Operation, PatternType, Permission, Resource, ResourceType, Rule};
-use crate::maps::{OrdMap, OrdSet};
+use crate::maps::{OrdMap, OrdSet, set_member};
 
 /// The set of rules. A clone shares the index of every user until that user's rules change.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -22,7 +22,7 @@ pub(super) struct Rules {
     all: OrdSet<Arc<Rule>>,
     by_user: OrdMap<UserName, Arc<ByType>>,
     for_every_user: Arc<ByType>,
-    pub(super) deny_count: usize,
+    pub(super) topic_denies: OrdSet<Arc<Rule>>,
 }
 
 /// Indexed by the position in [`ResourceType::VARIANTS`].
@@ -239,8 +239,8 @@ impl Rules {
 
     /// Adds or removes a rule.
     pub(super) fn set(&mut self, rule: &Rule, present: bool) {
-        if rule.permission == Permission::Deny {
-            self.deny_count = self.deny_count + usize::from(present) - usize::from(self.contains(rule));
+        if rule.permission == Permission::Deny && rule.resource_type == ResourceType::Topic {
+            set_member(&mut self.topic_denies, Arc::new(rule.clone()), present);
         }
         if present {
             self.all.insert(Arc::new(rule.clone()));

@@ -16,7 +16,7 @@ use tidelog_types::{
 
 use super::command::{bytes, disk_from, disk_to, level_from, listeners_from, listeners_to};
 use super::sickness::{sickness_from, sickness_to};
-use super::topic::creator_from;
+use super::topic::{creator_from, former_queues_from, source_to};
 use super::{
     DecodeError, broker_id, broker_ids, broker_numbers, mirror, moves, optional_broker, queue, security, uuid,
 };
@@ -54,6 +54,8 @@ pub(crate) fn to_message(change: &Change) -> pb::ClusterRecord {
             configs: configs.overrides().clone(),
             retention_chosen: configs.is_retention_chosen(),
             was_held: configs.was_held(),
+            had_queue: configs.former_queues().has_read,
+            former_sources: configs.former_queues().sources.iter().map(source_to).collect(),
             renamed_ms: configs.renamed_ms(),
             first_epoch: configs.first_epoch().0,
             mirror: configs.mirror_mark().map(mirror::mark_to),
@@ -188,6 +190,7 @@ pub(crate) fn from_message(message: pb::ClusterRecord) -> Result<StoredRecord, D
                 configs: TopicConfigs::trusted(topic.configs)
                     .with_chosen_retention(topic.retention_chosen)
                     .with_former_hold(topic.was_held)
+                    .with_former_queues(former_queues_from(topic.had_queue, topic.former_sources)?)
                     .with_renamed_ms(topic.renamed_ms)
                     .with_first_epoch(LeaderEpoch(topic.first_epoch))
                     .with_mirror(topic.mirror.map(mirror::mark_from).transpose()?),

@@ -22,6 +22,7 @@ pub(super) fn command_to(alter: &AlterSecurity) -> pb::AlterSecurityCommand {
     pb::AlterSecurityCommand {
         edits: alter.edits.iter().map(edit_to).collect(),
         now_ms: alter.now_ms,
+        own_ms: alter.own_ms,
     }
 }
 
@@ -29,6 +30,7 @@ pub(super) fn command_from(alter: pb::AlterSecurityCommand) -> Result<AlterSecur
     Ok(AlterSecurity {
         edits: alter.edits.into_iter().map(edit_from).collect::<Result<_, _>>()?,
         now_ms: alter.now_ms,
+        own_ms: alter.own_ms,
     })
 }
 

@@ -2,6 +2,8 @@
 
 use bytes::Bytes;
 use tidelog_cluster::command::CreateTopic;
+use tidelog_cluster::configs::{FormerQueues, FormerSource};
+use tidelog_cluster::routing::ExchangeName;
 use tidelog_proto::storage::v1 as pb;
 use tidelog_types::{BrokerId, UserName};
 
@@ -48,6 +50,27 @@ pub(super) fn placed_from(lists: Vec<pb::ReplicaList>) -> Result<Vec<Vec<BrokerI
         .into_iter()
         .map(|list| broker_ids(list.broker_ids))
         .collect()
+}
+
+pub(super) fn source_to(source: &FormerSource) -> pb::topic_record::FormerSource {
+    pb::topic_record::FormerSource {
+        exchange: source.exchange.to_string(),
+        binder: source.binder.as_ref().map(ToString::to_string),
+    }
+}
+
+pub(super) fn former_queues_from(
+    has_read: bool,
+    sources: Vec<pb::topic_record::FormerSource>,
+) -> Result<FormerQueues, DecodeError> {
+    let sources = sources.into_iter().map(|source| {
+        Ok(FormerSource {
+            exchange: ExchangeName::new(source.exchange),
+            binder: creator_from(source.binder)?,
+        })
+    });
+    let sources = sources.collect::<Result<_, DecodeError>>()?;
+    Ok(FormerQueues { has_read, sources })
 }
 
 pub(super) fn creator_from(name: Option<String>) -> Result<Option<UserName>, DecodeError> {

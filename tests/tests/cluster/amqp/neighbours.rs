@@ -6,8 +6,8 @@ use tidelog_amqp::{Method, Value};
 use tidelog_tests::amqp::client::{AmqpClient, Login};
 use tidelog_tests::amqp::methods::Flag::{Durable, Exclusive};
 use tidelog_tests::amqp::methods::{
-    DEAD_LETTER_EXCHANGE, bind, consume, declare, declare_with, delete, delete_exchange, exchange, get,
-    prefetch, purge, unbind,
+    DEAD_LETTER_EXCHANGE, bind, consume, declare, declare_with, delete, delete_exchange, exchange,
+    exchange_with, get, prefetch, purge, unbind,
 };
 use tidelog_tests::cluster::{Cluster, READY};
 use tidelog_tests::program::{Program, stderr};
@@ -55,6 +55,12 @@ impl Site {
     async fn connect(&self, user: &str) -> Result<AmqpClient> {
         let login = Login::Password(user, &self.passwords[usize::from(user == "eve")]);
         AmqpClient::open(&amqp::address(&self.cluster.brokers()[0])?, None, login).await
+    }
+
+    fn as_eve(&self) -> Program {
+        Program::of(&self.cluster)
+            .with_env("TIDELOG_USER", "eve")
+            .with_env("TIDELOG_PASSWORD", &self.passwords[1])
     }
 
     /// Runs a command as the administrator, and returns all that it prints.
@@ -135,13 +141,109 @@ async fn user_who_loses_an_exchange_reads_no_queue_behind_it() -> Result<()> {
     ] {
         assert!(is_barred(escape.clone()).await?, "{escape:?}");
     }
-    let eve = Program::of(&site.cluster)
-        .with_env("TIDELOG_USER", "eve")
-        .with_env("TIDELOG_PASSWORD", &site.passwords[1]);
+    let eve = site.as_eve();
     let shown = stderr(&eve.run(&["consume", "eve-far", "--from", "earliest", "-n", "1"])?);
     ensure!(shown.contains("may not read that exchange"), "{shown}");
     site.run("acl remove eve read topic:ada* --deny")?;
     assert_eq!(site.connect("eve").await?.take("eve-far").await?.text(), "secret");
+    Ok(())
+}
+
+#[tokio::test]
+async fn denied_exchange_is_read_by_no_side_way() -> Result<()> {
+    let site = Site::start(1).await?;
+    let (mut ada, mut eve) = (site.connect("ada").await?, site.connect("eve").await?);
+    let delayed = [("x-delayed-type", "fanout".into())];
+    ada.call_all([
+        exchange("ada-events", "fanout"),
+        exchange_with("ada-later", "x-delayed-message", &delayed),
+    ])
+    .await?;
+    eve.call_all([exchange("eve-in", "fanout"), declare("eve-short", Durable)])
+        .await?;
+    for line in [
+        "exchange bind ada-events eve-in --to-exchange",
+        "exchange bind ada-events eve-short",
+        "queue create eve-side --topic eve-short",
+        "acl add eve alter-configs group:*",
+        "policy set limit ^none$ max-length=5",
+        "acl add eve read topic:ada* --deny",
+    ] {
+        site.run(line)?;
+    }
+    ada.put("ada-events", "", "secret").await?;
+    let refuses = |line: &str, exchange: &str| {
+        let shown = stderr(&site.as_eve().run(&line.split(' ').collect::<Vec<_>>())?);
+        ensure!(
+            shown.contains(&format!("exchange \"{exchange}\"")),
+            "{line}: {shown}"
+        );
+        Ok(())
+    };
+    refuses("policy delete limit --yes", "ada-events")?;
+    refuses("consume __delayed-ada-later --until-end", "ada-later")?;
+    site.run("queue delete eve-short --yes")?;
+    refuses("consume eve-short --until-end", "ada-events")?;
+    refuses("queue peek eve-side", "ada-events")?;
+
+    let mut eve = site.connect("eve").await?;
+    let own = eve.declare("", Exclusive).await?.queue;
+    eve.call_all([consume(&own), bind("eve-in", &own, "")]).await?;
+    ada.put("ada-events", "", "secret").await?;
+    assert_eq!(eve.closure().await?.code, 403);
+    Ok(())
+}
+
+#[tokio::test]
+async fn publisher_cannot_lock_a_team_out_of_its_queue() -> Result<()> {
+    let site = Site::start(1).await?;
+    for line in [
+        "acl remove ada read topic:*",
+        "acl add ada write topic:eve-jobs",
+        "acl add eve read topic:ada* --deny",
+    ] {
+        site.run(line)?;
+    }
+    let (mut ada, mut eve) = (site.connect("ada").await?, site.connect("eve").await?);
+    eve.declare("eve-jobs", Durable).await?;
+    let letters = [
+        (DEAD_LETTER_EXCHANGE, "".into()),
+        ("x-dead-letter-routing-key", "eve-jobs".into()),
+    ];
+    ada.call_all([
+        exchange("ada-events", "fanout"),
+        declare_with("ada-work", Durable, &letters),
+    ])
+    .await?;
+    for queue in ["eve-jobs", "ada-work"] {
+        let closure = ada.refusal(bind("ada-events", queue, "")).await?;
+        ensure!(closure.text.contains("would lock a reader out"), "{closure}");
+    }
+    ada.put("", "eve-jobs", "job").await?;
+    assert_eq!(eve.take("eve-jobs").await?.text(), "job");
+    Ok(())
+}
+
+#[tokio::test]
+async fn retry_queue_goes_on_after_its_owner_has_left() -> Result<()> {
+    let site = Site::start(1).await?;
+    site.run("acl add eve all topic:ada* group:ada*")?;
+    let timer = [
+        ("x-message-ttl", Value::Integer(1)),
+        (DEAD_LETTER_EXCHANGE, "".into()),
+        ("x-dead-letter-routing-key", "ada-work".into()),
+    ];
+    let topology = [
+        declare("ada-work", Durable),
+        declare_with("ada-retry", Durable, &timer),
+    ];
+    site.connect("eve").await?.call_all(topology).await?;
+    let mut ada = site.connect("ada").await?;
+    for line in ["acl add eve all topic:* --deny", "user delete eve --yes"] {
+        site.run(line)?;
+        ada.put("", "ada-retry", line).await?;
+        assert_eq!(ada.take("ada-work").await?.text(), line);
+    }
     Ok(())
 }
 

@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
+use tidelog_cluster::queue::QueueSettings;
 use tidelog_cluster::route::{self, Need};
 use tidelog_cluster::routing::{
     DeadLetterExchange, Destination, Edit, ExchangeName, Key, Policy, PolicyId, PolicyTarget, Subscriber,
-    Vhost,
+    Vhost, sns,
 };
 use tidelog_cluster::security::Operation;
-use tidelog_cluster::subscription::queues_behind;
-use tidelog_cluster::{ClusterImage, level};
+use tidelog_cluster::ways::{Stop, letter_stops, locked_topic, topics_behind};
+use tidelog_cluster::{ClusterImage, TopicImage, level};
 use tidelog_types::{ErrorCode, Refusal, UserName};
 
 use super::authorizer::{Right, SecurityMode};
@@ -48,20 +49,62 @@ impl Caller {
         }
     }
 
-    /// Refuses to cut a way to a queue from which the caller is barred. It could read that queue's
-    /// messages afterwards.
-    pub(in crate::service) fn authorize_cut(&self, image: &ClusterImage, edit: &Edit) -> Result<(), Refusal> {
+    /// Refuses to cut a way to a topic from which the caller is barred, because it could read there
+    /// afterwards. A new way must pass [`Self::authorize_way`].
+    pub(in crate::service) fn authorize_ways(
+        &self,
+        image: &ClusterImage,
+        edit: &Edit,
+    ) -> Result<(), Refusal> {
         let first = match edit {
             _ if !self.is_restricted() => return Ok(()),
-            Edit::Unbind(binding) => binding.destination.clone(),
-            Edit::DeleteExchange { name, .. } => Destination::Exchange(name.clone()),
+            Edit::Unbind(binding) => Stop::Routed(binding.destination.clone()),
+            Edit::DeleteExchange { name, .. } => Stop::exchange(name.clone()),
+            Edit::Bind(new) | Edit::Subscribe(new, _)
+                if image.routing.stamp(&Key::Binding(Arc::clone(new))).is_none() =>
+            {
+                let mut to = vec![Stop::Routed(new.destination.clone())];
+                to.extend(sns::redrive_queue(new).map(Stop::queue));
+                return self.authorize_way(image, Stop::exchange(new.source.clone()), to);
+            }
             _ => return Ok(()),
         };
-        let mut queues = queues_behind(image, first)
-            .into_iter()
-            .filter_map(|id| image.queues.get(&id));
-        let bar = queues.find_map(|queue| self.bar(Right::Group(Operation::Delete, queue.name.as_str())));
+        let mut topics = topics_behind(image, vec![first]).into_iter();
+        let bar = topics.find_map(|topic| self.bar(Right::Topic(Operation::Delete, topic.name.as_str())));
         bar.map_or(Ok(()), Err)
+    }
+
+    /// Refuses a way that would bar the readers of a topic to which the caller may only write.
+    fn authorize_way(&self, image: &ClusterImage, from: Stop, to: Vec<Stop>) -> Result<(), Refusal> {
+        let is_foreign = |topic: &TopicImage| !self.may(Operation::Read, &topic.name);
+        let Some(topic) = locked_topic(image, (from, to), is_foreign) else {
+            return Ok(());
+        };
+        let target = if self.may_know(&topic.name) {
+            format!("topic {}", topic.name)
+        } else {
+            "a topic behind it".to_owned()
+        };
+        let text = format!(
+            "this route would lock a reader out of {target}, because a rule denies that reader an exchange \
+             whose messages it carries"
+        );
+        Err(Refusal::new(ErrorCode::TopicAuthorizationFailed, text)
+            .with_advice("ask a user who may read that topic to add the route"))
+    }
+
+    /// Refuses dead-letter settings for a queue on these topics as [`Self::authorize_way`] does.
+    pub(in crate::service) fn authorize_letter_ways(
+        &self,
+        topics: &[Arc<TopicImage>],
+        settings: &QueueSettings,
+    ) -> Result<(), Refusal> {
+        let Some(authorizer) = self.listener.authorizer.as_ref().filter(|_| self.is_restricted()) else {
+            return Ok(());
+        };
+        let image = Arc::clone(&authorizer.images.borrow());
+        let check = |id| self.authorize_way(&image, Stop::Topic(id), letter_stops(&image, settings));
+        topics.iter().try_for_each(|topic| check(topic.id))
     }
 
     /// Refuses to change a vhost's policies while the caller is barred from one of its queues. They
@@ -82,7 +125,7 @@ impl Caller {
     pub(in crate::service) fn authorize_sources(&self, queue: Destination) -> Result<(), Refusal> {
         let reader = self.listener.authorizer.as_ref().zip(self.user());
         let bar = reader.and_then(|(authorizer, user)| {
-            authorizer.bar_at((user, self.principal.teams()), self.address, queue)
+            authorizer.bar_at((user, self.principal.teams()), self.address, Stop::Routed(queue))
         });
         bar.map_or(Ok(()), Err)
     }

@@ -1,4 +1,4 @@
-//! The rights and the quota with which a queue copies dead letters after its owner has left.
+//! The rights and the quota with which a queue copies dead letters.
 
 use std::sync::Arc;
 
@@ -38,6 +38,22 @@ impl Principal {
 }
 
 impl Authorizer {
+    /// Returns the owner whose rights a queue's dead letters need. One who is deleted, or may no
+    /// longer use any topic, gains nothing by them, and must not stop a team's queue. A queue that
+    /// taps the topics of others does end with that owner's rights.
+    pub(in crate::service) fn owner_of<'a>(&self, queue: &'a QueueImage) -> Option<&'a QueueOwner> {
+        let is_tap = queue.extras.own_topic.is_none() && queue.declaration().is_none();
+        queue.extras.owner.as_ref().filter(|owner| {
+            let (user, teams) = (&owner.user, Teams::new(Arc::clone(&owner.teams)));
+            is_tap
+                || self.is_above_rules(user)
+                || self.by_rules((user, &teams), |rules, grantee| {
+                    let may = |operation| rules.allows_any_topic(grantee, owner.address, operation);
+                    self.exists(rules, user) && (may(Operation::Read) || may(Operation::Write))
+                })
+        })
+    }
+
     /// Refuses copies to `target`, which is named for the advice, if the owner lacks a right.
     fn check_owner(&self, owner: &QueueOwner, right: Right<&str>, target: &str) -> Result<(), Refusal> {
         let teams = Teams::new(Arc::clone(&owner.teams));
@@ -65,7 +81,7 @@ impl Authorizer {
 
 impl CopyRights for Authorizer {
     fn check(&self, queue: &QueueImage, from: &TopicName) -> Result<(), Refusal> {
-        let (SecurityMode::Secure, Some(owner)) = (self.settings.mode, &queue.extras.owner) else {
+        let (SecurityMode::Secure, Some(owner)) = (self.settings.mode, self.owner_of(queue)) else {
             return Ok(());
         };
         let read = Right::Topic(Operation::Read, from.as_str());

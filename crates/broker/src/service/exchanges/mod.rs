@@ -171,7 +171,8 @@ impl ExchangeService {
     /// Returns the caller that publishes a stored queue's dead letters. No rule stops those of a
     /// queue without an owner.
     pub fn owner_of(&self, queue: &QueueImage) -> Caller {
-        let owner = queue.extras.owner.as_ref();
+        let authorizer = self.shared.listener.authorizer.as_ref();
+        let owner = authorizer.map_or(queue.extras.owner.as_ref(), |own| own.owner_of(queue));
         Caller {
             listener: self.shared.listener.clone(),
             principal: owner.map_or(Principal::Broker, Principal::of_owner),
@@ -213,7 +214,7 @@ impl ExchangeService {
         rights: RightsCheck,
     ) -> Result<(), Refusal> {
         rights(caller)?;
-        caller.authorize_cut(image, &request.edit)?;
+        caller.authorize_ways(image, &request.edit)?;
         let effect = check_edit(image, self.tenure()?.incarnation(), &request);
         match effect {
             Ok(EditEffect::NoneSince(index)) => self.spread(index).await,

@@ -129,7 +129,11 @@ impl Logins {
             .await;
         let edits = vec![Edit::ReplaceImported(user.clone(), verifiers)];
         // At the time 0, nothing expires.
-        let proposal = proposal::alter_security(AlterSecurity { edits, now_ms: 0 });
+        let proposal = proposal::alter_security(AlterSecurity {
+            edits,
+            now_ms: 0,
+            own_ms: 0,
+        });
         let outcome = metadata.propose(proposal, MAX_CHANGE_WAIT).await;
         if outcome.is_ok_and(|outcome| outcome.result.is_ok()) {
             tracing::info!(%user, "replaced a password from RabbitMQ by SCRAM verifiers");

@@ -81,10 +81,10 @@ pub(super) fn owner_hindrance(
             .then_some(Hindrance::ExchangeWithoutOwner)
             .filter(|_| !queue.holds_delays())?,
     };
-    if queue.extras.owner.is_none() {
+    let rights = caller.listener.authorizer.as_ref()?;
+    if rights.owner_of(queue).is_none() {
         return (caller.is_restricted() && image.feature_level >= FIFTH).then_some(without_owner);
     }
-    let rights = caller.listener.authorizer.as_ref()?;
     let mut known = topics_of(image, queue).filter(|topic| caller.may_know(&topic.name));
     let refusal = known.find_map(|topic| rights.check(queue, &topic.name).err())?;
     Some(stuck_letters(Some(caller), queue, refusal.message.into()))

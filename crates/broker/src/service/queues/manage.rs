@@ -94,25 +94,44 @@ pub(super) fn authorize_settings(
         }
     }
     caller.authorize_dead_letters(configs.dead_letter_exchange.as_deref())?;
-    let letters = configs.dead_letter_topic.as_ref();
-    letters.map_or(Ok(()), |topic| caller.authorize(Operation::Write, topic))
+    if let Some(topic) = &configs.dead_letter_topic {
+        caller.authorize(Operation::Write, topic)?;
+    }
+    caller.authorize_letter_ways(topics, configs)
 }
 
-/// Lets a new queue begin with the dead letters in its topics, unless it has another start.
+/// Lets a new queue begin with the dead letters in its topics, unless it has another start. Returns
+/// true if a deleted queue may have finished some of them, so that a user must choose.
 pub(super) fn start_at_letters(
     image: &ClusterImage,
     (name, topics): (&GroupId, &[Arc<TopicImage>]),
     configs: &mut BTreeMap<String, String>,
-) {
+) -> bool {
     let has_unread_letters = |topic: &Arc<TopicImage>| {
         image.dead_letter_sources(topic.name.as_str()).next().is_some()
             && (topic.name.as_str() == name.as_str() || image.queues_of(topic.id).next().is_none())
     };
-    if !topics.is_empty() && topics.iter().all(has_unread_letters) {
+    if topics.is_empty() || !topics.iter().all(has_unread_letters) {
+        return false;
+    }
+    let is_unsure = topics.iter().any(|topic| topic.configs.former_queues().has_read);
+    if !is_unsure {
         configs
             .entry(START.to_owned())
             .or_insert_with(|| "earliest".to_owned());
     }
+    is_unsure
+}
+
+/// Tells a caller that cannot give a dead-letter queue a start how to create that queue.
+pub(super) fn explain_start(queue: &GroupId, refusal: Refusal) -> Refusal {
+    if refusal.code != ErrorCode::InvalidConfig {
+        return refusal;
+    }
+    refusal.with_advice(format!(
+        "a deleted queue may have finished some of these dead letters, so first run `tidelog queue create \
+         {queue}` with --from beginning, a time, or latest"
+    ))
 }
 
 fn explain_hold(mut refusal: Refusal) -> Refusal {
@@ -439,20 +458,25 @@ impl QueueService {
         }
         // A dead letter must wait for its redrive, however often someone looks at it.
         let configs = [
-            (START, "earliest"),
             (DELIVERY_LIMIT, "-1"),
             (
                 RETENTION_HOLD,
                 if settings.holds_retention { "true" } else { "false" },
             ),
         ];
+        let mut configs = BTreeMap::from(configs.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        match image.topic_by_name(name) {
+            Some(topic) if topic.configs.former_queues().has_read => {
+                let start = self.demand_start(&queue, std::slice::from_ref(topic), &mut configs);
+                start.await.map_err(|refusal| explain_start(&queue, refusal))?;
+            }
+            _ => drop(configs.insert(START.to_owned(), "earliest".to_owned())),
+        }
         let new = NewQueue {
             name: queue.clone(),
             id: None,
             topics: vec![TopicRef::named(name.as_str())],
-            configs: configs
-                .map(|(name, value)| (name.to_owned(), value.to_owned()))
-                .into(),
+            configs,
             creates_dead_letters: false,
             notes,
         };

@@ -18,7 +18,9 @@ use tidelog_types::{ErrorCode, GroupId, QueueId, Refusal, TopicName};
 use tokio::time::{Instant, timeout};
 use uuid::Uuid;
 
-use super::manage::{NewQueue, TopicNeeds, authorize_settings, own_dead_letters, start_at_letters};
+use super::manage::{
+    NewQueue, TopicNeeds, authorize_settings, explain_start, own_dead_letters, start_at_letters,
+};
 use super::{QueueService, invalid, topics_of};
 use crate::service::access::Operation;
 use crate::service::change::{change, note};
@@ -179,10 +181,13 @@ impl QueueService {
             if is_declared {
                 check_uncompacted(topic)?;
             }
-            start_at_letters(&image, (&name, topics), &mut configs);
+            let is_unsure = start_at_letters(&image, (&name, topics), &mut configs);
             // The clients of AMQP and SQS cannot choose, and expect a new queue to be empty.
             if !is_declared && extras.notes.is_empty() {
                 self.demand_start(&name, topics, &mut configs).await?;
+            } else if is_unsure {
+                let start = self.demand_start(&name, topics, &mut configs).await;
+                start.map_err(|refusal| explain_start(&name, refusal))?;
             }
         } else {
             // A send may reach the topic before the queue has stored its start.

@@ -192,8 +192,13 @@ impl SecurityService {
     fn command(&self, edits: Vec<Edit>) -> AlterSecurity {
         // Nothing expires until the cluster agrees on the time. A clock that is ahead would
         // otherwise drop the revocation of a certificate that is still valid.
-        let now_ms = self.clock.expiry_ms().unwrap_or(0);
-        AlterSecurity { edits, now_ms }
+        let (now_ms, own_ms) =
+            (self.clock.expiry_ms()).map_or_else(|| (0, self.now_ms()), |now_ms| (now_ms, 0));
+        AlterSecurity {
+            edits,
+            now_ms,
+            own_ms,
+        }
     }
 
     /// Waits for every unfenced broker to apply `index`, and returns those that did not in time.

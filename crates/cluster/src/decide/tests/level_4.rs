@@ -67,7 +67,11 @@ fn network_in_a_rule_needs_level_4() {
             ..Rule::allow(&"ada".parse().unwrap(), Operation::Read, Resource::Topic("t"))
         };
         let edits = vec![Edit::AddRule(rule)];
-        Command::AlterSecurity(AlterSecurity { edits, now_ms: 0 })
+        Command::AlterSecurity(AlterSecurity {
+            edits,
+            now_ms: 0,
+            own_ms: 0,
+        })
     };
     let mut log = at_level_3();
     log.apply(add("10.0.0.7")).unwrap();

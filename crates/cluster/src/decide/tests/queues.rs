@@ -311,3 +311,63 @@ fn queue_reads_a_topic_that_is_created_again_from_its_start() {
         assert!(queue.extras.lost_topics.is_empty());
     }
 }
+
+fn delete_topic(number: u32) -> Command {
+    Command::DeleteTopic(DeleteTopic {
+        topic_id: topic_id(number),
+        now_ms: 1000,
+        at_once: false,
+    })
+}
+
+fn second_topic(name: &str, configs: &[(&str, &str)]) -> Command {
+    Command::CreateTopic(CreateTopic {
+        topic_id: topic_id(2),
+        ..topic(name, 1, 3, configs)
+    })
+}
+
+#[test]
+fn restored_topic_reaches_the_queue_that_waits_for_its_name_or_is_refused() {
+    let restore = |number, name: &str| {
+        Command::RestoreTopic(crate::command::RestoreTopic {
+            topic_id: topic_id(number),
+            name: Some(name.parse().unwrap()),
+        })
+    };
+    for (name, restored) in [("t", 1), ("other", 2)] {
+        let mut log = with_topic();
+        for command in [
+            create(1, 1, &[]),
+            delete_topic(1),
+            second_topic(name, &[]),
+            delete_topic(2),
+        ] {
+            log.apply(command).unwrap();
+        }
+        if name == "t" {
+            assert_eq!(log.code(restore(restored, "t")), ErrorCode::InvalidRequest);
+        }
+        log.apply(restore(2, "t")).unwrap();
+        let topics = &log.image.queues[&queue_id(1)].topics;
+        assert_eq!(Vec::from_iter(topics.iter().map(|own| own.id)), [topic_id(2)]);
+    }
+}
+
+#[test]
+fn no_compacted_topic_takes_dead_letters() {
+    let (compacted, letters) = ([("cleanup.policy", "compact")], [(DEAD_LETTER_TOPIC, "dead")]);
+    let mut log = with_topic();
+    log.apply(second_topic("dead", &compacted)).unwrap();
+    assert_eq!(log.code(create(1, 1, &letters)), ErrorCode::InvalidConfig);
+
+    let mut log = with_topic();
+    for command in [second_topic("dead", &[]), create(1, 1, &letters), delete_topic(2)] {
+        log.apply(command).unwrap();
+    }
+    let again = Command::CreateTopic(CreateTopic {
+        topic_id: topic_id(3),
+        ..topic("dead", 1, 3, &compacted)
+    });
+    assert_eq!(log.code(again), ErrorCode::InvalidConfig);
+}

@@ -17,7 +17,11 @@ pub(super) fn alter(image: &mut ClusterImage, now_ms: i64, edits: &[Edit]) -> Re
     let (changes, outcome) = decide(
         image,
         index,
-        &Command::AlterSecurity(AlterSecurity { edits, now_ms }),
+        &Command::AlterSecurity(AlterSecurity {
+            edits,
+            now_ms,
+            own_ms: 0,
+        }),
     );
     image.replay(index, &changes);
     outcome
@@ -153,6 +157,20 @@ fn deleted_user_takes_only_its_own_entries() {
     alter(&mut expected, 0, &everything("adam", 20)).unwrap();
     alter(&mut expected, 0, &everything("ada", 10)[5..]).unwrap();
     assert_eq!(image.security, expected.security);
+}
+
+#[test]
+fn deletion_without_a_cluster_time_has_the_brokers_own() {
+    let mut image = populated();
+    let command = Command::AlterSecurity(AlterSecurity {
+        edits: vec![Edit::DeleteUser(name("ada"))],
+        now_ms: 0,
+        own_ms: 5000,
+    });
+    let index = MetadataIndex(image.index.0 + 1);
+    image.replay(index, &decide(&image, index, &command).0);
+    assert_eq!(image.security.deleted_ms(&name("ada")), Some(5000));
+    assert!(image.security.token(&Digest([20; 32])).is_some());
 }
 
 #[test]
@@ -327,6 +345,7 @@ fn root_vhost_outlasts_passwords_and_needs_level_6() {
         let command = Command::AlterSecurity(AlterSecurity {
             edits: edits.into(),
             now_ms: 0,
+            own_ms: 0,
         });
         assert_eq!(crate::level::level_of(&command), FeatureLevel(6));
     }

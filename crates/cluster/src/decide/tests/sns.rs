@@ -15,8 +15,8 @@ use crate::routing::{
     Value, Vhost,
 };
 use crate::security::{self, Operation, Permission, Resource, Rule};
-use crate::subscription::{barred_source, queues_behind};
 use crate::testing::arguments;
+use crate::ways::{Stop, barred_source, topics_behind};
 
 fn with_topic() -> Log {
     let mut log = Log::with_brokers(3);
@@ -141,7 +141,7 @@ fn denied_reader_is_barred_from_the_queue_and_its_redrive_queue() {
     .unwrap();
     let eve: tidelog_types::UserName = "eve".parse().unwrap();
     let barred = |image: &ClusterImage| {
-        [queue, dead].map(|id| barred_source(image, ((&eve).into(), None), Destination::Queue(id)))
+        [queue, dead].map(|id| barred_source(image, ((&eve).into(), None), Stop::queue(id)))
     };
     assert_eq!(barred(&log.image), [None, None]);
     let deny = security::Edit::AddRule(Rule {
@@ -150,8 +150,8 @@ fn denied_reader_is_barred_from_the_queue_and_its_redrive_queue() {
     });
     super::security::alter(&mut log.image, 0, &[deny]).unwrap();
     assert_eq!(barred(&log.image), [Some(named("placed")), Some(named("placed"))]);
-    let behind = queues_behind(&log.image, Destination::Exchange(named("placed")));
-    assert_eq!(behind, [queue, dead].into());
+    let behind = topics_behind(&log.image, vec![Stop::exchange(named("placed"))]);
+    assert_eq!(behind.len(), 2);
 
     // A broker of 1.1.0 knows no bar, so the queue must get nothing while one may run.
     let creator = request(log.subscription_edit(queue, &terms)).user.unwrap();
@@ -186,8 +186,19 @@ fn bar_follows_dead_letters() {
         ..Rule::allow(&eve, Operation::Read, Resource::Topic("amq.direct"))
     });
     super::security::alter(&mut log.image, 0, &[deny]).unwrap();
-    let source = barred_source(&log.image, ((&eve).into(), None), Destination::Queue(parking));
-    assert_eq!(source, Some(named("amq.direct")));
+    let source = |image: &ClusterImage, stop| barred_source(image, ((&eve).into(), None), stop);
+    assert_eq!(
+        source(&log.image, Stop::queue(parking)),
+        Some(named("amq.direct"))
+    );
+
+    // Both topics keep the exchange's messages.
+    log.apply(Command::DeleteQueue(timer)).unwrap();
+    let mut copy = ClusterImage::default();
+    copy.replay(log.image.index, &log.image.to_changes());
+    for stop in [Stop::queue(parking), Stop::Topic(topic_id(1))] {
+        assert_eq!(source(&copy, stop), Some(named("amq.direct")));
+    }
 }
 
 #[test]

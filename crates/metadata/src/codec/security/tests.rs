@@ -59,7 +59,11 @@ pub(crate) fn edits() -> Vec<Edit> {
 }
 
 pub(crate) fn alter(edits: Vec<Edit>) -> Command {
-    Command::AlterSecurity(AlterSecurity { edits, now_ms: 9 })
+    Command::AlterSecurity(AlterSecurity {
+        edits,
+        now_ms: 9,
+        own_ms: 0,
+    })
 }
 
 fn access_key(user: &UserName, note: &str) -> AccessKey {

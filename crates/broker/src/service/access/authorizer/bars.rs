@@ -1,14 +1,14 @@
 //! A user who has lost an exchange can neither read the queues behind it, nor free their topics by
-//! deleting or changing them. [`tidelog_cluster::subscription`] has the rule.
+//! deleting or changing them. [`tidelog_cluster::ways`] has the rule.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::{Arc, Weak};
 
 use tidelog_cluster::ClusterImage;
-use tidelog_cluster::routing::{Destination, ExchangeName};
+use tidelog_cluster::routing::ExchangeName;
 use tidelog_cluster::security::Operation;
-use tidelog_cluster::subscription::{barred_source, entrances, may_bar};
+use tidelog_cluster::ways::{Stop, barred_source, may_bar};
 use tidelog_types::{ErrorCode, Refusal, TopicName, UserName};
 
 use super::{Authorizer, Right, Teams};
@@ -17,8 +17,8 @@ use super::{Authorizer, Right, Teams};
 const MAX_RESULTS: usize = 50_000;
 
 type Reader<'a> = (&'a UserName, &'a Teams);
-/// A queue, and its reader's name, teams and address.
-type Question = (Destination, UserName, Vec<UserName>, Option<IpAddr>);
+/// A place, and its reader's name, teams and address.
+type Question = (Stop, UserName, Vec<UserName>, Option<IpAddr>);
 
 /// The results for one version of the metadata. A queue may have many bindings.
 #[derive(Default)]
@@ -49,11 +49,7 @@ impl Authorizer {
         }
         let at_topic = |id| {
             let topic = image.topic(id).or_else(|| image.deleted_topic(id))?;
-            let at = |(queue, _)| self.bar_at(user, address, Destination::Queue(queue));
-            let bar = match entrances(&image, id).next()? {
-                routed @ (_, true) => at(routed),
-                _ => entrances(&image, id).find_map(at),
-            }?;
+            let bar = self.bar_at(user, address, Stop::Topic(id))?;
             let read = Right::Topic(Read, topic.name.as_str());
             self.by_rules(user, |rules, grantee| read.is_granted(rules, grantee, address))
                 .then_some(bar)
@@ -78,32 +74,30 @@ impl Authorizer {
         }
     }
 
-    /// Returns the refusal for a reader of this queue, if an exchange bars it.
+    /// Returns the refusal for a reader at this stop, if an exchange bars it.
     pub(in crate::service) fn bar_at(
         &self,
         user: Reader<'_>,
         address: Option<IpAddr>,
-        queue: Destination,
+        stop: Stop,
     ) -> Option<Refusal> {
         let image = Arc::clone(&self.images.borrow());
         if self.is_above_rules(user.0) {
             return None;
         }
-        let question = (queue.clone(), user.0.clone(), user.1.names().to_vec(), address);
+        let question = (stop.clone(), user.0.clone(), user.1.names().to_vec(), address);
         let known = self.bars.lock().of(&image).get(&question).cloned();
         let source = known.unwrap_or_else(|| {
-            let source = self.by_rules(user, |_, grantee| {
-                barred_source(&image, (grantee, address), queue)
-            });
+            let source = self.by_rules(user, |_, grantee| barred_source(&image, (grantee, address), stop));
             self.bars.lock().of(&image).insert(question, source.clone());
             source
         })?;
         let text = format!(
-            "user {} cannot read or change a queue that gets messages from exchange \"{source}\", because it \
-             may not read that exchange",
+            "user {} cannot read or change a queue or topic that has messages from exchange \"{source}\", \
+             because it may not read that exchange",
             user.0
         );
-        let advice = "ask an administrator for that right, or to unbind and purge the queue";
+        let advice = "ask an administrator for that right, or to delete the queue with its topic";
         Some(Refusal::new(ErrorCode::TopicAuthorizationFailed, text).with_advice(advice))
     }
 }
