@@ -275,7 +275,7 @@ impl fmt::Display for Hindrance {
             Self::DeadLettersUnread(topic, records) => write!(
                 f,
                 "its dead-letter topic {topic} has {}, and no queue or group reads it; to keep and redrive \
-                 them, run `tidelog queue alter` on this queue with `--dead-letters {topic}`",
+                 them, run `tidelog queue create {topic} --from beginning`",
                 plural(*records, "record")
             ),
             Self::NoOwner(topic) => write!(

@@ -142,11 +142,11 @@ impl Coordinator {
         self
     }
 
-    /// Updates the metadata. The time of a deleted user's transactions is over at once.
+    /// Updates the metadata. The time of a deleted or denied user's transactions is over at once.
     pub fn follow(&mut self, view: Arc<View>) {
         self.view = view;
         for id in &self.unfinished {
-            if self.timeouts.get(id).is_some() && self.view.is_orphaned(&self.ids[id]) {
+            if self.timeouts.get(id).is_some() && self.view.is_orphaned(id, &self.ids[id]) {
                 self.timeouts.set(id, Duration::ZERO, ());
             }
         }
@@ -438,7 +438,7 @@ impl Coordinator {
             self.timeouts.remove(id);
         } else if let Some(open) = state.open.as_ref().filter(|_| self.timeouts.get(id).is_none()) {
             let is_inherited = state.cluster != self.view.cluster;
-            let left = if is_inherited || self.view.is_orphaned(state) {
+            let left = if is_inherited || self.view.is_orphaned(id, state) {
                 Duration::ZERO
             } else {
                 let age =
@@ -543,7 +543,7 @@ impl Machine for Coordinator {
             Command::TimeOut(id) => {
                 let mut draft = self.draft(id, now);
                 let cause = match &draft.state {
-                    Some(state) if self.view.is_orphaned(state) => EndCause::Abort,
+                    Some(state) if self.view.is_orphaned(id, state) => EndCause::Abort,
                     _ => EndCause::Timeout,
                 };
                 // The transaction of an inherited id is aborted by now.

@@ -580,8 +580,10 @@ fn full_coordinator_forgets_its_oldest_one_off_id() {
 }
 
 #[test]
-fn deleting_its_user_aborts_an_open_transaction() {
-    for fails_over in [false, true] {
+fn deleting_or_denying_its_user_aborts_an_open_transaction() {
+    use tidelog_cluster::security::{Entry, Key, Operation, Permission, Resource, Rule};
+    use tidelog_cluster::{Change, ClusterImage, MetadataIndex};
+    for (fails_over, is_denied) in [(false, false), (true, false), (false, true)] {
         let mut rig = Rig::with(Settings::default());
         let producer = rig.init(None).unwrap();
         let actor = Arc::new(Actor {
@@ -595,15 +597,25 @@ fn deleting_its_user_aborts_an_open_transaction() {
             actor: Some(Arc::clone(&actor)),
             origin: None,
         }));
+        let end = if is_denied {
+            Change::SecuritySet(Entry::Rule(Rule {
+                permission: Permission::Deny,
+                ..Rule::allow(&actor.user, Operation::All, Resource::TransactionalId("*"))
+            }))
+        } else {
+            Change::SecurityRemoved(Key::User(actor.user.clone()))
+        };
+        let creation = Change::SecuritySet(Entry::User(actor.user.clone(), Arc::default()));
+        let mut image = ClusterImage::default();
         // The first view is older than the user.
-        for (index, has_user, phase) in [
-            (4, false, Phase::Ongoing),
-            (5, true, Phase::Ongoing),
-            (6, false, Phase::Complete(Abort)),
+        for (index, change, phase) in [
+            (4, None, Phase::Ongoing),
+            (5, Some(creation), Phase::Ongoing),
+            (6, Some(end), Phase::Complete(Abort)),
         ] {
-            let users = has_user.then(|| actor.user.clone()).into_iter().collect();
+            image.replay(MetadataIndex(index), change.as_slice());
             rig.change_view(View {
-                users,
+                security: Arc::clone(&image.security),
                 index,
                 ..view()
             });

@@ -1,11 +1,13 @@
 //! A coordinator's settings, and the cluster metadata that it needs.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use tidelog_cluster::maps::{OrdMap, OrdSet, set_member};
+use tidelog_cluster::security::{Operation, Resource, SecurityImage};
 use tidelog_cluster::{ClusterImage, level};
 use tidelog_types::limits::COORDINATOR_BYTES;
-use tidelog_types::{ClusterId, TopicId, TopicIdPartition, UserName};
+use tidelog_types::{ClusterId, TopicId, TopicIdPartition, TransactionalId};
 
 use crate::record::IdState;
 
@@ -51,7 +53,7 @@ pub struct View {
     pub topics: OrdMap<TopicId, u32>,
     /// The deleted topics that can be restored.
     pub deleted: OrdSet<TopicId>,
-    pub users: OrdSet<UserName>,
+    pub security: Arc<SecurityImage>,
     /// The index of the metadata.
     pub index: u64,
     /// True from feature level 5 on, which has more ids and limits their memory.
@@ -70,15 +72,20 @@ impl View {
             };
             set_member(&mut self.deleted, id, image.deleted_topic(id).is_some());
         }
-        for user in image.security.changed_users(&earlier.security) {
-            set_member(&mut self.users, user.clone(), image.security.user(user).is_some());
-        }
+        self.security = Arc::clone(&image.security);
     }
 
-    /// True if the id has an open transaction whose user was deleted.
-    pub(crate) fn is_orphaned(&self, state: &IdState) -> bool {
+    /// True if the id has an open transaction that its user can no longer end, because that user
+    /// was deleted, or is denied the id.
+    pub(crate) fn is_orphaned(&self, id: &TransactionalId, state: &IdState) -> bool {
         let actor = state.open.as_ref().and_then(|open| open.actor.as_ref());
-        actor.is_some_and(|actor| actor.is_deleted(self.index, |user| self.users.contains(user)))
+        actor.is_some_and(|actor| {
+            actor.is_gone(self.index, |user| {
+                let resource = Resource::TransactionalId(id.as_str());
+                (!user.is_local() || self.security.user(user).is_some())
+                    && !self.security.denies(user, None, Operation::Write, resource)
+            })
+        })
     }
 
     pub(crate) fn has(&self, partition: TopicIdPartition) -> bool {
@@ -97,8 +104,6 @@ impl View {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use tidelog_cluster::security::{Entry, Key};
     use tidelog_cluster::{Change, Deletion, MetadataIndex, TopicConfigs};
 
@@ -112,7 +117,7 @@ mod tests {
                 .map(|topic| (topic.id, topic.partitions.len() as u32))
                 .collect(),
             deleted: image.deleted_topics().map(|topic| topic.id).collect(),
-            users: image.security.users(None).map(|(name, _)| name.clone()).collect(),
+            security: Arc::clone(&image.security),
             index: image.index.0,
             has_shares: image.feature_level >= level::FIFTH,
         }

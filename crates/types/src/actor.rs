@@ -12,8 +12,8 @@ pub struct Actor {
 }
 
 impl Actor {
-    /// True if the metadata at `index` shows that the user was deleted.
-    pub fn is_deleted(&self, index: u64, exists: impl FnOnce(&UserName) -> bool) -> bool {
-        self.known_at <= index && !exists(&self.user)
+    /// True if the metadata at `index` shows that the user can no longer act.
+    pub fn is_gone(&self, index: u64, may_act: impl FnOnce(&UserName) -> bool) -> bool {
+        self.known_at <= index && !may_act(&self.user)
     }
 }

@@ -270,6 +270,17 @@ impl Caller {
         })
     }
 
+    /// Returns the user to store with a transaction. From level 7 on, that is any user whom a deny
+    /// can stop.
+    pub(super) fn transaction_actor(&self, image: &ClusterImage) -> Option<Arc<Actor>> {
+        if image.feature_level < level::SEVENTH {
+            return self.actor(image);
+        }
+        let user = self.user().filter(|user| self.applies_rules_to(user))?.clone();
+        let known_at = image.index.0;
+        Some(Arc::new(Actor { user, known_at }))
+    }
+
     /// True if a missing right makes this caller's calls fail.
     pub(super) fn is_restricted(&self) -> bool {
         let authorizer = self.listener.authorizer.as_ref();

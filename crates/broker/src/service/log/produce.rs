@@ -216,7 +216,7 @@ impl LogService {
                 producer,
                 partitions: places.iter().map(|(_, partition, _)| *partition).collect(),
                 adds: transaction.adds,
-                actor: caller.actor(&self.image()),
+                actor: caller.transaction_actor(&self.image()),
                 origin: None,
             };
             let within = deadline.saturating_duration_since(Instant::now());

@@ -251,7 +251,7 @@ impl TransactionService {
             producer,
             partitions,
             adds: true,
-            actor: caller.actor(&self.metadata.image()),
+            actor: caller.transaction_actor(&self.metadata.image()),
             origin: Some(origin),
         });
         let reply = self.coordinators.decide_here(id, join, MAX_WAIT).await?;
@@ -282,7 +282,7 @@ impl TransactionService {
                 producer,
                 partitions: vec![partition],
                 adds: connection.is_none(),
-                actor: caller.actor(&self.metadata.image()),
+                actor: caller.transaction_actor(&self.metadata.image()),
                 origin: None,
             },
             within.min(MAX_WAIT),
