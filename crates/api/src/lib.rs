@@ -5,6 +5,7 @@
 //! - [`codec`], [`framing`]: messages in a body
 //! - [`convert`]: conversions to domain types, one module per message family
 //! - [`keys`]: keys of request and response metadata
+//! - [`liveness`]: a connection that is slow, but not dead
 //! - [`older_brokers`]: values that older brokers send only as words
 //!
 //! After a change of `proto/tidelog/v1/`, and before this crate uses it, run
@@ -25,5 +26,6 @@ pub mod codec;
 pub mod convert;
 pub mod framing;
 pub mod keys;
+pub mod liveness;
 pub mod older_brokers;
 mod secrets;

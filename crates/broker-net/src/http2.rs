@@ -21,12 +21,13 @@ use h2::{Ping, PingPong, Reason, RecvStream, SendStream};
 use hyper::body::Body;
 use hyper::{Request, Response};
 use tidelog_metadata::peer::{CONNECTION_WINDOW_BYTES, STREAM_WINDOW_BYTES};
+use tidelog_proto::liveness::Lively;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 
 use super::intake::{Intake, Socket};
 
-/// Timeout for the response to a keep-alive ping.
+/// Time for which a connection may be silent while a keep-alive ping waits for its response.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Maximum number of a connection's new calls that wait for an async worker. The workers take tasks
 /// in order, so thousands of them would hold up every other connection.
@@ -57,9 +58,9 @@ where
     B: Body<Data = Bytes, Error: Display> + Send + Unpin,
     C: Future<Output = ()> + Send + 'static,
 {
-    let is_paused = AtomicBool::new(false);
-    let mut connection = server.handshake(Intake::new(io, &is_paused)).await?;
-    let mut silence = pin!(silence(connection.ping_pong(), keep_alive));
+    let flags @ [is_paused, is_heard] = &[false; 2].map(AtomicBool::new);
+    let mut connection = server.handshake(Lively::new(Intake::new(io, flags))).await?;
+    let mut silence = pin!(silence(connection.ping_pong(), keep_alive, is_heard));
     let (mut admitted, mut is_admitted, mut is_closing) = (pin!(admitted), false, false);
     let (mut widened, mut wide) = (pin!(widened), None);
     let (starts, mut waiting) = (Arc::new(Semaphore::new(MAX_STARTING)), FuturesUnordered::new());
@@ -158,16 +159,21 @@ async fn while_polling<T>(
     main.await
 }
 
-/// Returns when the peer fails to respond to a ping.
-async fn silence(pings: Option<PingPong>, keep_alive: Duration) {
+/// Returns when the peer neither responds to a ping nor sends anything else.
+async fn silence(pings: Option<PingPong>, keep_alive: Duration, is_heard: &AtomicBool) {
     let Some(mut pings) = pings else {
         return std::future::pending().await;
     };
     loop {
         tokio::time::sleep(keep_alive).await;
-        let answered = tokio::time::timeout(PROBE_TIMEOUT, pings.ping(Ping::opaque()));
-        if !matches!(answered.await, Ok(Ok(_))) {
-            return;
+        let mut pong = pin!(pings.ping(Ping::opaque()));
+        loop {
+            is_heard.store(false, Ordering::Relaxed);
+            match tokio::time::timeout(PROBE_TIMEOUT, pong.as_mut()).await {
+                Ok(Ok(_)) => break,
+                Err(_) if is_heard.load(Ordering::Relaxed) => {}
+                _ => return,
+            }
         }
     }
 }

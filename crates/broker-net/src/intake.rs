@@ -42,16 +42,19 @@ pub(super) struct Intake<'a, T> {
     io: T,
     /// Nothing is read while this is true. The connection must be polled once it is cleared.
     is_paused: &'a AtomicBool,
+    /// Set by each read.
+    is_heard: &'a AtomicBool,
     /// The end of the last read of this turn.
     read_at: Option<Instant>,
     paused_at: Option<Instant>,
 }
 
 impl<'a, T> Intake<'a, T> {
-    pub(super) const fn new(io: T, is_paused: &'a AtomicBool) -> Self {
+    pub(super) const fn new(io: T, [is_paused, is_heard]: &'a [AtomicBool; 2]) -> Self {
         Self {
             io,
             is_paused,
+            is_heard,
             read_at: None,
             paused_at: None,
         }
@@ -79,6 +82,7 @@ impl<T: Socket> AsyncRead for Intake<'_, T> {
         }
         let read = ready!(Pin::new(&mut self.io).poll_read(context, buffer));
         self.read_at = Some(Instant::now());
+        self.is_heard.store(true, Ordering::Relaxed);
         Poll::Ready(read)
     }
 }
@@ -122,10 +126,10 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn slow_decoding_ends_one_turn_and_a_pause_ends_all() {
-        let is_paused = AtomicBool::new(false);
+        let flags @ [is_paused, _] = &[false; 2].map(AtomicBool::new);
         let (mut near, far) = tokio::io::duplex(4);
         near.write_all(&[1, 2, 3, 4]).await.unwrap();
-        let mut intake = Intake::new(far, &is_paused);
+        let mut intake = Intake::new(far, flags);
         let mut read = || intake.read_u8().now_or_never().map(Result::unwrap);
         assert_eq!([read(), read()], [Some(1), Some(2)]);
         tokio::time::advance(MAX_DECODING).await;
@@ -140,8 +144,8 @@ mod tests {
     async fn long_pause_notices_a_client_that_left_behind_unread_data() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
-        let is_paused = AtomicBool::new(true);
-        let mut intake = Intake::new(listener.accept().await.unwrap().0, &is_paused);
+        let flags = &[true; 2].map(AtomicBool::new);
+        let mut intake = Intake::new(listener.accept().await.unwrap().0, flags);
         client.write_all(b"calls").await.unwrap();
         intake.io.readable().await.unwrap();
         assert!(!intake.io.has_hung_up());

@@ -20,6 +20,7 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tidelog_api::framing::SplitPrefixBody;
 use tidelog_api::keys;
+use tidelog_api::liveness::LONGEST_PING;
 use tidelog_types::advice::{Explanation, HasAdvice};
 use tidelog_types::{BrokerId, ClusterId, HostPort};
 use tokio::runtime::Handle;
@@ -28,14 +29,14 @@ use tonic::transport::Endpoint;
 use tonic::{Code, Status};
 use tower_service::Service;
 
-use crate::connector::{Connector, Credentials, SecurityFailure};
+use crate::connector::{self, Connector, Credentials, SecurityFailure, Watching};
 use crate::error::{Error, ErrorKind, Result};
 use crate::reachability::{Notice, Reachability};
 use crate::tokens::{Token, Tokens};
 
 /// Timeout for opening a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// Interval between pings on an idle connection, and also the timeout of a ping. The client
+/// Time of silence before a ping, and again before the connection is given up. The client
 /// therefore detects a frozen broker within six seconds, the same time after which the cluster
 /// fences it.
 const KEEP_ALIVE: Duration = Duration::from_secs(3);
@@ -46,8 +47,8 @@ const SESSION_PING_TIMEOUT: Duration = Duration::from_secs(7);
 /// stall.
 const STREAM_WINDOW_BYTES: u32 = 8 * 1024 * 1024;
 const CONNECTION_WINDOW_BYTES: u32 = 32 * 1024 * 1024;
-/// The largest HTTP/2 frame that a broker may send, in bytes. Each frame costs a write and a read.
-/// But only a whole frame shows that the broker lives, so it must arrive within [`KEEP_ALIVE`].
+/// The largest HTTP/2 frame that a broker may send, in bytes. Each frame costs a write and a read,
+/// but on a slow link the other streams wait for it.
 const MAX_FRAME_BYTES: u32 = 64 * 1024;
 
 /// The purpose of a connection.
@@ -155,16 +156,22 @@ impl Connections {
         if let Some(channel) = channels.get(address) {
             return Ok(channel.clone());
         }
-        let (endpoint, security_failure) = (self.endpoint(lane, address)?, SecurityFailure::default());
+        let (endpoint, security_failure) = (self.endpoint(address)?, SecurityFailure::default());
         let _entered = self.runtime.enter();
+        let patience = match lane {
+            Lane::Calls => (KEEP_ALIVE, KEEP_ALIVE),
+            Lane::Sessions => (KEEP_ALIVE, SESSION_PING_TIMEOUT),
+        };
         let inner = match &self.credentials {
             Credentials {
                 certs: None,
                 header: None,
                 tokens: None,
-            } => endpoint.connect_lazy(),
-            Credentials { certs, .. } => endpoint
-                .connect_with_connector_lazy(Connector::new(certs.clone(), Arc::clone(&security_failure))),
+            } => endpoint.connect_with_connector_lazy(Watching(connector::plain(), patience)),
+            Credentials { certs, .. } => {
+                let connector = Connector::new(certs.clone(), Arc::clone(&security_failure));
+                endpoint.connect_with_connector_lazy(Watching(connector, patience))
+            }
         };
         let channel = Channel {
             address: address.into(),
@@ -199,7 +206,7 @@ impl Connections {
     /// Builds the endpoint for `address`. An invalid address must have come from a broker, since
     /// bootstrap addresses were validated earlier. The error is retriable, because another broker
     /// may know the right address.
-    fn endpoint(&self, lane: Lane, address: &str) -> Result<Endpoint> {
+    fn endpoint(&self, address: &str) -> Result<Endpoint> {
         let bad = |fact: String| {
             let cause = Explanation::new(fact, "correct the broker's configuration");
             let now = Instant::now();
@@ -218,12 +225,8 @@ impl Connections {
             .user_agent(&self.user_agent)
             .map_err(bad)?
             .connect_timeout(CONNECT_TIMEOUT)
-            .tcp_nodelay(true)
             .http2_keep_alive_interval(KEEP_ALIVE)
-            .keep_alive_timeout(match lane {
-                Lane::Calls => KEEP_ALIVE,
-                Lane::Sessions => SESSION_PING_TIMEOUT,
-            })
+            .keep_alive_timeout(LONGEST_PING)
             .keep_alive_while_idle(true)
             .max_frame_size(MAX_FRAME_BYTES)
             .initial_stream_window_size(STREAM_WINDOW_BYTES)

@@ -1,4 +1,4 @@
-//! Opens the connections of a client that uses TLS, a password or a token.
+//! Opens a client's connections.
 
 #[cfg(feature = "tls")]
 mod with_tls;
@@ -8,6 +8,7 @@ mod without_tls;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 use std::{fmt, io};
 
 use base64::Engine as _;
@@ -17,6 +18,7 @@ use http::{HeaderValue, Uri};
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
+use tidelog_api::liveness::Lively;
 use tokio::net::TcpStream;
 use tower_service::Service;
 
@@ -100,8 +102,7 @@ impl Connector {
     /// Without `certs`, only loopback addresses are dialled, so that no secret crosses a network in
     /// plain text.
     pub(crate) fn new(certs: Option<Arc<ClientCerts>>, failure: SecurityFailure) -> Self {
-        let mut http = HttpConnector::new();
-        http.set_nodelay(true);
+        let http = plain();
         Self { http, certs, failure }
     }
 }
@@ -123,6 +124,37 @@ impl Service<Uri> for Connector {
             let socket = connected?.into_inner();
             let stream = tls::secure(socket, address.host().unwrap_or_default(), certs, failure).await?;
             Ok(TokioIo::new(stream))
+        })
+    }
+}
+
+/// Returns the connector of a client without TLS, a password or a token.
+pub(crate) fn plain() -> HttpConnector {
+    let mut http = HttpConnector::new();
+    http.set_nodelay(true);
+    http
+}
+
+/// Makes a connector's connections fail when they fall silent, by [`Lively::watched`].
+pub(crate) struct Watching<C>(pub(crate) C, pub(crate) (Duration, Duration));
+
+impl<C, T> Service<Uri> for Watching<C>
+where
+    C: Service<Uri, Response = TokioIo<T>, Future: Send + 'static>,
+{
+    type Response = TokioIo<Lively<T>>;
+    type Error = C::Error;
+    type Future = BoxFuture<'static, Result<Self::Response, Self::Error>>;
+
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
+        self.0.poll_ready(context)
+    }
+
+    fn call(&mut self, address: Uri) -> Self::Future {
+        let (connecting, (ping_after, answer_within)) = (self.0.call(address), self.1);
+        Box::pin(async move {
+            let stream = Lively::new(connecting.await?.into_inner());
+            Ok(TokioIo::new(stream.watched(ping_after, answer_within)))
         })
     }
 }

@@ -58,7 +58,7 @@ mod secrets;
 #[cfg(feature = "server")]
 pub mod weight;
 
-pub use tidelog_api::{framing, keys, older_brokers};
+pub use tidelog_api::{framing, keys, liveness, older_brokers};
 
 /// Compiled descriptors of all `.proto` files, served by gRPC reflection.
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));

@@ -38,6 +38,8 @@ const CHUNK_BYTES: usize = 16 * 1024;
 pub struct Slowness {
     pub delay: Duration,
     pub bytes_per_second: Option<u32>,
+    /// The rate of the other direction.
+    pub upload_bytes_per_second: Option<u32>,
 }
 
 #[derive(Default)]
@@ -120,7 +122,10 @@ async fn forward(
         target.set_nodelay(true)?;
         let ((from_client, to_client), (from_broker, to_broker)) = (client.split(), target.split());
         tokio::try_join!(
-            carry(from_client, to_broker, Slowness::default),
+            carry(from_client, to_broker, || Slowness {
+                bytes_per_second: slowness.borrow().upload_bytes_per_second,
+                ..Slowness::default()
+            }),
             carry(from_broker, to_client, || *slowness.borrow())
         )
     };

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
+use tidelog_proto::liveness::Lively;
 use tidelog_tls::{BrokerCerts, Certificate, HookedStream, ReadHook, Stream, TlsFailure};
 use tidelog_types::BrokerId;
 use tokio::io::{AsyncRead, ReadBuf};
@@ -109,7 +110,7 @@ impl Connector {
 }
 
 impl Service<Uri> for Connector {
-    type Response = TokioIo<HookedStream<State>>;
+    type Response = TokioIo<Lively<HookedStream<State>>>;
     type Error = io::Error;
     type Future = ConnectFuture<Self::Response>;
 
@@ -122,7 +123,8 @@ impl Service<Uri> for Connector {
         Box::pin(async move {
             let (stream, certificate) = connector.stream(&address).await?;
             let state = State::Open(Box::pin(connector.abort_reason(certificate)));
-            Ok(TokioIo::new(HookedStream::new(stream, state)))
+            let stream = Lively::new(HookedStream::new(stream, state));
+            Ok(TokioIo::new(stream.watched(super::KEEP_ALIVE, super::KEEP_ALIVE)))
         })
     }
 }

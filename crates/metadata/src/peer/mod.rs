@@ -49,7 +49,7 @@ pub const CONNECTION_WINDOW_BYTES: u32 = 16 * 1024 * 1024;
 const MAX_FRAME_BYTES: u32 = 1024 * 1024;
 /// Timeout for opening a connection.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// Interval and timeout of keep-alive pings.
+/// Time of silence before a ping, and again before the connection is given up.
 pub const KEEP_ALIVE: Duration = Duration::from_secs(3);
 
 /// Selects the connection for a call, so that bulk data does not delay votes and heartbeats.
@@ -382,7 +382,7 @@ impl PeerPool {
         Ok(endpoint
             .connect_timeout(CONNECT_TIMEOUT)
             .http2_keep_alive_interval(KEEP_ALIVE)
-            .keep_alive_timeout(KEEP_ALIVE)
+            .keep_alive_timeout(tidelog_proto::liveness::LONGEST_PING)
             .keep_alive_while_idle(true)
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)

@@ -166,6 +166,20 @@ async fn partitions_take_turns_on_a_link_that_needs_seconds_for_a_batch() -> Res
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn record_is_stored_over_a_link_that_holds_a_ping_up_for_longer_than_its_timeout() -> Result<()> {
+    let scene = Scene::start(1).await?;
+    scene.links.slow_down(Slowness {
+        upload_bytes_per_second: Some(90_000),
+        ..Slowness::default()
+    });
+    let client = Client::builder(scene.links.bootstrap()).connect().await?;
+    let producer = client.producer().compression(Compression::None).build().await?;
+    let sending = producer.send(Record::to(TOPIC).value(vec![0; 900_000]));
+    assert_eq!(timeout(TIMEOUT, sending).await??.offset, 3);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn outputs_are_committed_over_a_link_that_needs_longer_for_all_than_a_transaction_may_take()
 -> Result<()> {
     use tidelog_tests::steps::transactions::{create, read, record};
