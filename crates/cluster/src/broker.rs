@@ -23,7 +23,7 @@ pub struct BrokerImage {
     pub fenced: bool,
     /// True if the broker is about to stop. It gets no new leaderships and joins no ISR.
     pub draining: bool,
-    /// Whether the broker's disk is marked as slow or damaged.
+    /// Whether the broker's disk is marked as slow, damaged or full.
     pub disk: DiskPace,
     /// Set while the broker is active and delays the others ([`crate::sick`]).
     pub sickness: Option<Sickness>,
@@ -50,6 +50,8 @@ pub enum DiskPace {
     SlowAndOut,
     /// The broker has found damage in its logs. It leads only if no other in-sync replica can.
     Damaged,
+    /// The broker refuses produces for lack of room. It leads only if no other in-sync replica can.
+    Full,
 }
 
 impl DiskPace {
@@ -81,8 +83,7 @@ impl BrokerImage {
         self.is_active() && !self.retiring
     }
 
-    /// True if the broker takes replicas, is not severely sick, and its disk is neither slow nor
-    /// damaged.
+    /// True if the broker takes replicas, is not severely sick, and its disk has no mark.
     pub fn should_lead(&self) -> bool {
         self.takes_replicas() && self.disk == DiskPace::Healthy && !self.is_severely_sick()
     }

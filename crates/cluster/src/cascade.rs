@@ -121,7 +121,7 @@ impl Draft {
             self.extend(purged(&self.image, self.image.index, &[topic], Purge::AtOnce));
         }
         let is_holding = queue.settings.holds_retention && self.image.feature_level >= SIXTH;
-        for id in queue.topics.iter().map(|topic| topic.id) {
+        for id in (queue.topics.iter().map(|topic| topic.id)).chain(queue.extras.own_topic) {
             let Some(old) = self.image.topic(id).or_else(|| self.image.deleted_topic(id)) else {
                 continue;
             };

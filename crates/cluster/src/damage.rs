@@ -1,25 +1,30 @@
-//! A broker that has found damage in its logs marks itself with [`DiskPace::Damaged`]. It then
-//! leads a partition only if no in-sync replica without a mark can (R8).
+//! A broker marks itself with [`DiskPace::Damaged`] if it has found damage in its logs, and with
+//! [`DiskPace::Full`] if it refuses produces. It then leads a partition only if no in-sync replica
+//! without a mark can (R8).
 
 use tidelog_types::{BrokerId, TopicIdPartition};
 
 use crate::broker::DiskPace;
 use crate::ids::BrokerIncarnation;
 use crate::image::ClusterImage;
-use crate::level::FOURTH;
+use crate::level::{FOURTH, SEVENTH};
 
-/// Returns the mark that a broker must propose for itself, if the image does not show whether it
-/// `is_damaged`.
-pub fn due_mark(image: &ClusterImage, broker: BrokerIncarnation, is_damaged: bool) -> Option<DiskPace> {
+/// Returns the mark that a broker must propose for itself, if the image does not show its state.
+pub fn due_mark(
+    image: &ClusterImage,
+    broker: BrokerIncarnation,
+    (is_damaged, is_full): (bool, bool),
+) -> Option<DiskPace> {
     let known = image
         .broker(broker.broker)
-        .filter(|known| known.epoch == broker.epoch)?;
-    let is_due = image.feature_level >= FOURTH && is_damaged != (known.disk == DiskPace::Damaged);
-    is_due.then_some(if is_damaged {
-        DiskPace::Damaged
-    } else {
-        DiskPace::Healthy
-    })
+        .filter(|known| known.epoch == broker.epoch && image.feature_level >= FOURTH)?;
+    let due = match known.disk {
+        _ if is_damaged => DiskPace::Damaged,
+        slow if slow.is_slow() => slow,
+        _ if is_full && image.feature_level >= SEVENTH => DiskPace::Full,
+        _ => DiskPace::Healthy,
+    };
+    (due != known.disk).then_some(due)
 }
 
 /// True if another replica has the partition's committed records, and is to lead once `broker` is
@@ -29,7 +34,7 @@ pub fn has_successor(image: &ClusterImage, partition: TopicIdPartition, broker: 
         *member != broker
             && image
                 .broker(*member)
-                .is_some_and(|known| known.disk == DiskPace::Healthy)
+                .is_some_and(|known| matches!(known.disk, DiskPace::Healthy | DiskPace::Full))
     };
     image.feature_level >= FOURTH
         && image

@@ -193,6 +193,10 @@ impl<'a> Election<'a> {
     fn find_leader(&self, isr: &[BrokerId], elr: &[BrokerId], image: &ClusterImage) -> LeaderChoice {
         let active = |member: &&BrokerId| image.is_active(**member);
         let well = |member: &&BrokerId| image.should_lead(**member);
+        let has_mark = |member: &BrokerId, mark| image.broker(*member).is_some_and(|own| own.disk == mark);
+        // A full broker still serves every read.
+        let is_damaged = isr.iter().any(|member| has_mark(member, DiskPace::Damaged));
+        let is_heir = |member: &&BrokerId| is_damaged && active(member) && has_mark(member, DiskPace::Full);
         let unfenced = |member: &&BrokerId| image.is_unfenced(**member);
         let old = self.registration;
         let preferred = old.replicas.first().filter(|_| self.prefer_first);
@@ -202,6 +206,7 @@ impl<'a> Election<'a> {
             .filter(|leader| isr.contains(leader))
             .or_else(|| stays.filter(well).filter(|leader| isr.contains(leader)))
             .or_else(|| isr.iter().find(well))
+            .or_else(|| isr.iter().find(is_heir))
             .or_else(|| stays.filter(active).filter(|leader| isr.contains(leader)))
             .or_else(|| isr.iter().find(active))
             .or_else(|| stays.filter(unfenced).filter(|leader| isr.contains(leader)))

@@ -300,6 +300,9 @@ fn required_level(command: &Command) -> Option<(FeatureLevel, String)> {
         Command::MarkBroker(mark) if mark.disk == DiskPace::Damaged => {
             return Some((FOURTH, "marking a broker as damaged".to_owned()));
         }
+        Command::MarkBroker(mark) if mark.disk == DiskPace::Full => {
+            return Some((SEVENTH, "marking a broker as full".to_owned()));
+        }
         Command::ElectLeadersOf(_) => {
             return Some((FOURTH, "leader election for selected partitions".to_owned()));
         }

@@ -486,6 +486,34 @@ async fn follower_with_full_disk_leaves_and_rejoins_isr() -> Result<()> {
     fixture.check(KEPT).await
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn full_broker_hands_its_partitions_over_and_takes_them_back() -> Result<()> {
+    let mut fixture = FullDiskCluster::begin([250; 3], Some("40MiB")).await?;
+    let tidelog = Program::of(&fixture.cluster);
+    let admin = fixture.client.admin();
+    let until_led = async |count| {
+        wait::until("new leaders", TIMEOUT, async || {
+            if count > 0 {
+                tidelog.run(&["cluster", "balance", "--yes"])?;
+            }
+            let all = admin.describe_topic(KEPT).await?.partitions;
+            ensure!(all.iter().filter(|one| one.leader == Some(3)).count() == count);
+            Ok(())
+        })
+        .await
+    };
+    fixture.disks[2].fill(30 << 20)?;
+    until_led(0).await?;
+    let later = NewTopic::new("later").partitions(3).replication_factor(3);
+    admin.create_topic(later).await?;
+    let all = admin.describe_topic("later").await?.partitions;
+    ensure!(all.iter().all(|one| one.leader != Some(3)), "{all:?}");
+    assert_eq!(fixture.fill(&[0, 1, 2], 30).await?, None);
+    fixture.disks[2].make_room()?;
+    until_led(1).await?;
+    fixture.check(KEPT).await
+}
+
 /// The remaining topic shares its log file with the deleted one, and there is no room to move its
 /// batches.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -5,6 +5,7 @@ use std::process::Command;
 use anyhow::{Result, ensure};
 use tidelog_client::{Client, NewTopic, Record};
 use tidelog_tests::cluster::{Cluster, READY};
+use tidelog_tests::program::Program;
 use tidelog_tests::replicas;
 use tidelog_tests::small_disk::SmallDisk;
 use tidelog_tests::steps::health::health;
@@ -60,5 +61,59 @@ async fn read_only_disk_is_named_at_start() -> Result<()> {
         log.contains("remount the filesystem read-write") && !log.contains("chown"),
         "{log}"
     );
+    Ok(())
+}
+
+/// The broker has formed a new cluster on the empty mount point when its own disk arrives.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn late_mount_stops_the_broker_and_leaves_the_real_directory_as_it_was() -> Result<()> {
+    let mut cluster = Cluster::start(1).await?;
+    let tidelog = Program::of(&cluster);
+    tidelog.ok(&["topic", "create", TOPIC])?;
+    ensure!(
+        tidelog
+            .run_with_input(&["produce", TOPIC], "kept\n")?
+            .status
+            .success()
+    );
+    let broker = cluster.broker(1);
+    broker.stop().await?;
+    let (point, real) = (
+        broker.data_dir().to_owned(),
+        broker.data_dir().with_extension("real"),
+    );
+    std::fs::rename(&point, &real)?;
+    let listing = || {
+        let format = ["-type", "f", "-printf", "%p %s %T@\\n"];
+        anyhow::Ok(String::from_utf8(
+            Command::new("find").arg(&real).args(format).output()?.stdout,
+        )?)
+    };
+    let before = listing()?;
+    broker.start()?;
+    broker.wait_ready(READY).await?;
+    ensure!(
+        Command::new("mount")
+            .arg("--bind")
+            .args([&real, &point])
+            .status()?
+            .success()
+    );
+    let ended = broker.wait_ended(READY).await;
+    ensure!(Command::new("umount").arg(&point).status()?.success());
+    ended?;
+    let log = broker.log_tail();
+    ensure!(
+        log.contains("mounted over it") && !log.contains("/proc/"),
+        "{log}"
+    );
+    assert_eq!(listing()?, before);
+
+    std::fs::remove_dir_all(&point)?;
+    std::fs::rename(&real, &point)?;
+    broker.start()?;
+    broker.wait_ready(READY).await?;
+    let read = tidelog.ok(&["consume", TOPIC, "--from", "beginning", "--until-end"])?;
+    assert_eq!(read.trim(), "kept");
     Ok(())
 }

@@ -13,6 +13,7 @@ use tidelog_storage::rocks::READ_ONLY_REMEDY;
 use tidelog_types::shell::ShellWord;
 
 use super::StartError;
+use crate::pinned::PinnedDir;
 
 /// Directory mode that denies all access to other users.
 const PRIVATE: u32 = 0o700;
@@ -23,7 +24,7 @@ const FOLDERS: [&str; 3] = ["metadata", "metadata/db", "metadata/snapshots"];
 /// Creates the missing parts of a data directory. If this process's user owns the directory, its
 /// mode is set to 0700, because other users must not read records or metadata. A directory owned by
 /// another user, such as a volume mounted by an orchestrator, keeps its mode but must be writable.
-pub(super) fn make(data_dir: &Path) -> Result<(), StartError> {
+pub(super) fn make(data_dir: &Path) -> Result<PinnedDir, StartError> {
     let failed = |source: io::Error| StartError::DataDir {
         path: data_dir.to_owned(),
         source: match source.kind() {
@@ -47,10 +48,11 @@ pub(super) fn make(data_dir: &Path) -> Result<(), StartError> {
         return Err(failed(not_writable(data_dir, found.uid(), user)));
     }
     writable.map_err(|error| failed(error.into()))?;
+    let pinned = PinnedDir::open(data_dir).map_err(failed)?;
     for folder in FOLDERS {
-        create_dir_durably(&data_dir.join(folder)).map_err(failed)?;
+        create_dir_durably(&pinned.held.join(folder)).map_err(failed)?;
     }
-    Ok(())
+    Ok(pinned)
 }
 
 fn not_writable(data_dir: &Path, owner: u32, user: u32) -> io::Error {

@@ -18,7 +18,7 @@
 //! The space below the last threshold is for metadata, checkpoints, deletions and compactions.
 //! These writes are never checked, because they are small or free up space.
 
-pub(super) mod damage;
+pub(super) mod mark;
 
 use std::io;
 use std::sync::Arc;

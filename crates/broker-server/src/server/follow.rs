@@ -1,6 +1,5 @@
 //! The broker's background tasks: joining the cluster, registering, and following the metadata.
 
-use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
 use tidelog_broker::controller::{BrokerStatus, Registration, RegistrationConfig};
@@ -16,15 +15,16 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::disk::{DiskWatch, damage};
+use super::disk::{DiskWatch, mark};
 use super::hooks::Fatal;
 use super::{census, shape};
+use crate::pinned::PinnedDir;
 
 /// The components needed to join the cluster.
 pub(super) struct BringUp {
     pub(super) metadata: Metadata,
     pub(super) store: Arc<RocksStore>,
-    pub(super) data_dir: PathBuf,
+    pub(super) data_dir: PinnedDir,
     pub(super) replicas: Arc<ReplicaManager>,
     pub(super) registration: Arc<OnceLock<Registration>>,
     pub(super) registration_config: RegistrationConfig,
@@ -51,8 +51,15 @@ pub(super) fn start(tasks: &TaskTracker, bring_up: BringUp, disk: DiskWatch, sto
             fatal.fail(format!("the metadata log stopped: {reason}"));
         }
     });
+    let (replaced, fatal) = (bring_up.data_dir.clone().replaced(), bring_up.fatal.clone());
+    let watching = async move { fatal.fail(replaced.await) };
+    tasks.spawn(bring_up.stopping.clone().run_until_cancelled_owned(watching));
+    let marking = mark::keep(
+        bring_up.metadata.clone(),
+        Arc::clone(&bring_up.replicas),
+        disk.handle(),
+    );
     tasks.spawn(disk.run(stop.clone()));
-    let marking = damage::keep_mark(bring_up.metadata.clone(), Arc::clone(&bring_up.replicas));
     tasks.spawn(bring_up.stopping.clone().run_until_cancelled_owned(marking));
     let repairing = replication::repair(bring_up.metadata.clone(), Arc::clone(&bring_up.replicas));
     tasks.spawn(bring_up.stopping.clone().run_until_cancelled_owned(repairing));
@@ -113,7 +120,7 @@ impl BringUp {
             .map_err(|error| error.to_string())?
             .map_err(|error| error.to_string())?;
         tracing::info!(%cluster, "joined the cluster");
-        census::take_part(&self.metadata, &self.replicas, &self.data_dir).await
+        census::take_part(&self.metadata, &self.replicas, &self.data_dir.held).await
     }
 
     /// Passes every change of the metadata and of this broker's registration to the replicas, in

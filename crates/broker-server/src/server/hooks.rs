@@ -27,7 +27,8 @@ impl Fatal {
         (Self(Arc::new(sender)), receiver)
     }
 
-    pub(super) fn fail(&self, reason: String) {
+    pub(super) fn fail(&self, mut reason: String) {
+        reason = crate::pinned::with_named_paths(&reason).into_owned();
         self.0.send_if_modified(|first| {
             let is_first = first.is_none();
             if is_first {

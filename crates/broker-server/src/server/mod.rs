@@ -220,7 +220,7 @@ impl Server {
     }
 
     async fn attempt(
-        config: Config,
+        mut config: Config,
         console: Option<ConsoleFactory>,
         tasks: TaskTracker,
     ) -> Result<Self, StartError> {
@@ -229,6 +229,8 @@ impl Server {
         LazyLock::force(&process_metrics::STARTED);
         let files = OpenFiles::of_this_process(&config)?;
         let certs = config.load_certs()?.map(Arc::new);
+        let data_dir = data_dir::make(&config.data_dir)?;
+        config.data_dir.clone_from(&data_dir.held);
         let providers = Arc::new(config.open_providers()?);
         let stop = CancellationToken::new();
         let stop_if_it_fails = stop.clone().drop_guard();
@@ -353,7 +355,7 @@ impl Server {
             registration: Arc::clone(&registration),
             registration_config: registration_config(&config, &bound, &store, &replicas, found_writes),
             scrub: config.scrub,
-            data_dir: config.data_dir.clone(),
+            data_dir,
             configured_voters: config.voters.iter().map(|voter| voter.id).collect(),
             coordinators,
             fatal,
@@ -600,7 +602,6 @@ impl StartupResources {
         (progress, console): (&Arc<StartProgress>, Option<ConsoleFactory>),
         stop: CancellationToken,
     ) -> Result<Self, StartError> {
-        data_dir::make(&config.data_dir)?;
         let (bound, http) = BoundListeners::bind(config).await?;
         listener_factory.serve_http(config, &bound, http, (Arc::clone(progress), console), stop);
         let bucket = bucket::open(config, progress, resources.clone()).await?;
@@ -726,12 +727,12 @@ fn stall_watch(
 ) -> StallWatch {
     let records = Database {
         name: "the record database",
-        path: config.data_dir.join("db"),
+        path: broker.data_dir.named.join("db"),
         waits: broker.store.waits(),
     };
     let metadata = Database {
         name: "the metadata database",
-        path: config.data_dir.join(tidelog_metadata::FOLDER),
+        path: broker.data_dir.named.join(tidelog_metadata::FOLDER),
         waits: broker.metadata.disk_waits(),
     };
     StallWatch {

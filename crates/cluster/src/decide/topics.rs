@@ -11,6 +11,7 @@ use tidelog_types::{
 
 use super::{Decision, brokers, partition_change, partition_change_or_epoch, refuse, user_topic};
 use crate::archives;
+use crate::broker::DiskPace;
 use crate::change::Change;
 use crate::command::{AddPartitions, AlterTopicConfigs, CreateTopic};
 use crate::configs::{MIN_INSYNC_REPLICAS, TopicConfigs};
@@ -219,7 +220,8 @@ fn new_partition(
     configs: &TopicConfigs,
     created_ms: i64,
 ) -> PartitionRegistration {
-    let has_sick = replicas.iter().any(|id| image.sickness(*id).is_some());
+    let is_full = |id: &BrokerId| image.broker(*id).is_some_and(|own| own.disk == DiskPace::Full);
+    let has_marked = (replicas.iter()).any(|id| image.sickness(*id).is_some() || is_full(id));
     let whole = PartitionRegistration {
         isr: replicas.clone(),
         elr: Vec::new(),
@@ -233,7 +235,7 @@ fn new_partition(
         removed: Vec::new(),
         replicas,
     };
-    let elected = has_sick.then(|| Election::of(&whole, false).hold(image));
+    let elected = has_marked.then(|| Election::of(&whole, false).hold(image));
     elected.flatten().map_or(whole, |elected| elected.registration)
 }
 

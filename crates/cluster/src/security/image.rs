@@ -11,7 +11,7 @@ use super::credentials::{AccessKey, Digest, Token, User};
 use super::entry::{Entry, Key, Quota};
 use super::rule::{Grantee, Operation, PatternType, Resource, ResourceType, Rule};
 use super::rules::Rules;
-use crate::maps::{OrdMap, OrdSet, Relation, differing_keys, set_member};
+use crate::maps::{OrdMap, OrdSet, Relation, set_member};
 
 /// Users, credentials, rules, quotas and revoked certificates. Cheap to clone.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -193,11 +193,6 @@ impl SecurityImage {
     pub(crate) fn expired(&self, now_ms: i64) -> Vec<Key> {
         let over = self.expiries.iter().take_while(|(end_ms, _)| *end_ms < now_ms);
         over.map(|(_, key)| key.clone()).collect()
-    }
-
-    /// Returns the users that were created, changed or deleted since `earlier`.
-    pub fn changed_users<'a>(&'a self, earlier: &'a Self) -> impl Iterator<Item = &'a UserName> {
-        differing_keys(&earlier.users, &self.users)
     }
 
     /// Iterates over the access keys by id, starting after `after`, without their secrets. Some may

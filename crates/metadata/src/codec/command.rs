@@ -324,6 +324,7 @@ pub(super) const fn disk_to(disk: DiskPace) -> pb::DiskPace {
         DiskPace::Slow => pb::DiskPace::Slow,
         DiskPace::SlowAndOut => pb::DiskPace::SlowAndOut,
         DiskPace::Damaged => pb::DiskPace::Damaged,
+        DiskPace::Full => pb::DiskPace::Full,
     }
 }
 
@@ -333,6 +334,7 @@ pub(super) fn disk_from(disk: i32) -> Result<DiskPace, DecodeError> {
         Ok(pb::DiskPace::Slow) => DiskPace::Slow,
         Ok(pb::DiskPace::SlowAndOut) => DiskPace::SlowAndOut,
         Ok(pb::DiskPace::Damaged) => DiskPace::Damaged,
+        Ok(pb::DiskPace::Full) => DiskPace::Full,
         Err(_) => return Err(DecodeError::Field("disk")),
     })
 }

@@ -182,10 +182,7 @@ impl OpenError {
 /// durable only after its parent folder is synced. Syncing the folder itself or its contents is not
 /// enough.
 pub fn create_dir_durably(path: &Path) -> io::Result<()> {
-    let sync_name = |folder: &Path| {
-        let parent = folder.parent().filter(|parent| !parent.as_os_str().is_empty());
-        File::open(parent.unwrap_or(Path::new(".")))?.sync_all()
-    };
+    let sync_name = |folder: &Path| File::open(folder.join(".."))?.sync_all();
     let missing: Vec<_> = path
         .ancestors()
         .take_while(|folder| !folder.as_os_str().is_empty() && !folder.exists())

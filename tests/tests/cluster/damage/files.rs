@@ -81,16 +81,17 @@ async fn leader_that_cannot_read_hands_over_and_is_named() -> Result<()> {
     send(&client, 0..5).await?;
     let damaged = leader(&client).await?;
     disks.spoil_log_files(cluster.broker(damaged)).await?;
-    // Without room on its disk, the broker cannot repair.
-    cluster
-        .broker(damaged)
-        .set_env("TIDELOG__BROKER__RESERVE", "1000TiB");
+    // Without room, the broker cannot repair. It leads only if the others have none either.
+    for id in 1..=3 {
+        cluster.broker(id).set_env("TIDELOG__BROKER__RESERVE", "1000TiB");
+    }
     start_in_sync(cluster.broker(damaged), &client).await?;
-    // That broker leads again once its successor restarts.
-    let successor = leader(&client).await?;
-    if successor != damaged {
-        cluster.broker(successor).stop().await?;
-        start_in_sync(cluster.broker(successor), &client).await?;
+    for _ in 0..6 {
+        let successor = leader(&client).await?;
+        if successor != damaged {
+            cluster.broker(successor).stop().await?;
+            start_in_sync(cluster.broker(successor), &client).await?;
+        }
     }
     ensure!(leader(&client).await? == damaged);
 
@@ -102,11 +103,15 @@ async fn leader_that_cannot_read_hands_over_and_is_named() -> Result<()> {
     ensure!(text.contains(&named), "{text}");
     wait_isr(&client, 3).await?;
 
+    let scrub = "TIDELOG__STORAGE__SCRUB_INTERVAL_MS";
+    cluster.broker(damaged).set_env(scrub, "500");
+    for id in (1..=3).filter(|id| *id != damaged).chain([damaged]) {
+        let broker = cluster.broker(id);
+        broker.stop().await?;
+        broker.remove_env("TIDELOG__BROKER__RESERVE");
+        start_in_sync(broker, &client).await?;
+    }
     let broker = cluster.broker(damaged);
-    broker.stop().await?;
-    broker.remove_env("TIDELOG__BROKER__RESERVE");
-    broker.set_env("TIDELOG__STORAGE__SCRUB_INTERVAL_MS", "500");
-    start_in_sync(broker, &client).await?;
     wait::until("the repair", TIMEOUT, async || {
         ensure!(metric(broker, repair::REPAIRED)? == 5);
         Ok(())

@@ -1,11 +1,11 @@
-//! Marks this broker in the metadata while it knows of damage in its logs. A marked broker leads a
-//! partition only if no unmarked in-sync replica can. It stays in every ISR, because all its other
-//! records are still good copies.
+//! Marks this broker in the metadata while it knows of damage in its logs, or its disk is full. A
+//! marked broker leads a partition only if no unmarked in-sync replica can. The mark takes it out of
+//! no ISR, because its records are still good copies.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidelog_broker::partition::ReplicaManager;
+use tidelog_broker::partition::{DiskRoom, DiskUse, ReplicaManager};
 use tidelog_broker::ticks;
 use tidelog_cluster::command::MarkBroker;
 use tidelog_cluster::ids::BrokerIncarnation;
@@ -13,14 +13,16 @@ use tidelog_cluster::{Command, damage};
 use tidelog_metadata::Metadata;
 use tidelog_types::advice::HasAdvice;
 
-/// Interval between comparisons of the store's damage with the mark.
+/// Interval between comparisons of the store's state with the mark.
 const INTERVAL: Duration = Duration::from_millis(500);
+/// The disk is full when a batch of this size no longer fits.
+const BATCH_BYTES: usize = 1024 * 1024;
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Keeps the mark up to date until the future is dropped. A new registration starts without it.
-pub(in crate::server) async fn keep_mark(metadata: Metadata, replicas: Arc<ReplicaManager>) {
+pub(in crate::server) async fn keep(metadata: Metadata, replicas: Arc<ReplicaManager>, room: impl DiskRoom) {
     let mut checks = ticks::every(INTERVAL);
-    let mut was_damaged = false;
+    let (mut was_damaged, mut is_full) = (false, false);
     loop {
         checks.tick().await;
         let found = replicas.damage();
@@ -42,6 +44,9 @@ pub(in crate::server) async fn keep_mark(metadata: Metadata, replicas: Arc<Repli
             _ => {}
         }
         was_damaged = found.is_some();
+        // It leads again only with the room that a move needs, or leaders would change every minute.
+        let purpose = if is_full { DiskUse::Move } else { DiskUse::Produce };
+        is_full = !room.admits(purpose, BATCH_BYTES);
         let Some(epoch) = replicas.broker_epoch() else {
             continue;
         };
@@ -49,14 +54,14 @@ pub(in crate::server) async fn keep_mark(metadata: Metadata, replicas: Arc<Repli
             broker: metadata.broker(),
             epoch,
         };
-        let Some(disk) = damage::due_mark(&metadata.image(), broker, was_damaged) else {
+        let Some(disk) = damage::due_mark(&metadata.image(), broker, (was_damaged, is_full)) else {
             continue;
         };
         let command = Command::MarkBroker(MarkBroker { broker, disk });
         if let Err(error) = metadata.propose(command, PROPOSE_TIMEOUT).await {
             tracing::debug!(
                 error = error.fact(),
-                "cannot report this broker's damaged data to the metadata leader; retrying"
+                "cannot report the state of this broker's disk to the metadata leader; retrying"
             );
         }
     }
