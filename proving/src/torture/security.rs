@@ -207,12 +207,6 @@ impl Churn {
             authorization: format!("authorization: Bearer {}\r\n", token.trim()),
             counts: churn.counts.clone(),
         };
-        let guests = Guests::prepare(cluster, operator, churn.counts.clone()).await?;
-        churn.tasks.spawn(renewals.run(stop.clone()));
-        churn
-            .tasks
-            .spawn(swap_rules(operator.admin(), churn.counts.clone(), stop.clone()));
-        churn.tasks.spawn(guests.run(stop.clone()));
         secure::cert(cluster, &["--user", COLLEAGUE])?;
         secure::create_user(
             cluster,
@@ -220,6 +214,12 @@ impl Churn {
             &[("all", "topic:amqp-*"), ("all", "group:amqp-*")],
         )?;
         let colleague = secure::client(cluster, COLLEAGUE).connect().await?.admin();
+        let guests = Guests::prepare(cluster, operator, churn.counts.clone()).await?;
+        churn.tasks.spawn(renewals.run(stop.clone()));
+        churn
+            .tasks
+            .spawn(swap_rules(operator.admin(), churn.counts.clone(), stop.clone()));
+        churn.tasks.spawn(guests.run(stop.clone()));
         let locking = lock_out(operator.admin(), colleague, churn.counts.clone(), stop.clone());
         churn.tasks.spawn(locking);
         churn

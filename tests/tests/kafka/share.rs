@@ -155,6 +155,8 @@ async fn broken_connection_releases_records_before_their_locks_end() -> Result<(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn topic_that_is_created_after_its_consumer_is_read_from_its_start() -> Result<()> {
     let (cluster, address) = serve(&[]).await?;
+    let tidelog = Program::of(&cluster);
+    tidelog.ok(&["topic", "delete", "t", "--now", "--yes"])?;
     let client = &mut KafkaClient::connect(&address).await?;
     let join = ShareGroupHeartbeatRequest::default()
         .with_group_id(GroupId("q".into()))
@@ -169,7 +171,6 @@ async fn topic_that_is_created_after_its_consumer_is_read_from_its_start() -> Re
         .await
     };
     beat().await?;
-    let tidelog = Program::of(&cluster);
     tidelog.ok(&["topic", "create", "t", "-p", "1"])?;
     ensure!(
         tidelog

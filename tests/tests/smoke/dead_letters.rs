@@ -13,7 +13,7 @@ use tidelog_tests::secure::{self, Mode};
 use tidelog_tests::sqs::client::{SqsClient, arn, url};
 use tidelog_tests::steps::queues::{HOUR, Queue, TIMEOUT, connect, run_all};
 use tidelog_tests::{sqs, wait};
-use tidelog_toolkit::admin::{AdminExt as _, dead_letters_to, queue_setting, topic_settings};
+use tidelog_toolkit::admin::{AdminExt as _, queue_setting, topic_settings};
 
 async fn trim(client: &Client, topic: &str, to: u64) -> Result<()> {
     let partition = client.partitions(topic).await?.remove(0);

@@ -170,9 +170,10 @@ pub async fn record_committed_offsets(client: &Client, topic: &Topic, recorder: 
         return;
     };
     for (number, request) in requests {
+        // Until the first commit, a partition's position may be its beginning.
         let committed = offsets
             .iter()
-            .find(|committed| committed.partition.partition.0 == number)
+            .find(|committed| committed.partition.partition.0 == number && committed.offset > 0)
             .map(|committed| Offset(committed.offset));
         recorder.note(EventKind::OffsetReturned {
             request,

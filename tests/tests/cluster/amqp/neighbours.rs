@@ -166,7 +166,7 @@ async fn denied_exchange_is_read_by_no_side_way() -> Result<()> {
         "exchange bind ada-events eve-short",
         "queue create eve-side --topic eve-short",
         "acl add eve alter-configs group:*",
-        "policy set limit ^none$ max-length=5",
+        "policy set limit ^none$ max-length:=5",
         "acl add eve read topic:ada* --deny",
     ] {
         site.run(line)?;
