@@ -29,7 +29,7 @@ use tonic::transport::Endpoint;
 use tonic::{Code, Status};
 use tower_service::Service;
 
-use crate::connector::{self, Connector, Credentials, SecurityFailure, Watching};
+use crate::connector::{self, Connector, Credentials, SecurityFailure, Watcher};
 use crate::error::{Error, ErrorKind, Result};
 use crate::reachability::{Notice, Reachability};
 use crate::tokens::{Token, Tokens};
@@ -167,10 +167,10 @@ impl Connections {
                 certs: None,
                 header: None,
                 tokens: None,
-            } => endpoint.connect_with_connector_lazy(Watching(connector::plain(), patience)),
+            } => endpoint.connect_with_connector_lazy(Watcher(connector::plain(), patience)),
             Credentials { certs, .. } => {
                 let connector = Connector::new(certs.clone(), Arc::clone(&security_failure));
-                endpoint.connect_with_connector_lazy(Watching(connector, patience))
+                endpoint.connect_with_connector_lazy(Watcher(connector, patience))
             }
         };
         let channel = Channel {

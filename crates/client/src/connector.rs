@@ -136,9 +136,9 @@ pub(crate) fn plain() -> HttpConnector {
 }
 
 /// Makes a connector's connections fail when they fall silent, by [`Lively::watched`].
-pub(crate) struct Watching<C>(pub(crate) C, pub(crate) (Duration, Duration));
+pub(crate) struct Watcher<C>(pub(crate) C, pub(crate) (Duration, Duration));
 
-impl<C, T> Service<Uri> for Watching<C>
+impl<C, T> Service<Uri> for Watcher<C>
 where
     C: Service<Uri, Response = TokioIo<T>, Future: Send + 'static>,
 {

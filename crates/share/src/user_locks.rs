@@ -24,7 +24,7 @@ impl UserLocks {
         }
     }
 
-    /// Returns the entries whose user is deleted ([`Actor::is_gone`]), with one lookup for each user.
+    /// Returns the entries whose user is deleted, with one lookup for each user.
     pub(crate) fn orphaned(
         &self,
         security: &SecurityImage,

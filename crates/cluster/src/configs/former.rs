@@ -1,4 +1,4 @@
-//! What a topic remembers of deleted queues, from feature level 7.
+//! A topic's memory of deleted queues, from feature level 7.
 
 use tidelog_types::UserName;
 

@@ -34,7 +34,7 @@ impl SecurityImage {
         !self.rules.topic_denies.is_empty()
     }
 
-    /// Iterates over the rules that keep somebody from reading this topic or exchange.
+    /// Iterates over the rules that keep a user from reading this topic or exchange.
     pub(crate) fn read_denies<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a Rule> {
         let denies = self.rules.topic_denies.iter().map(|rule| &**rule);
         denies.filter(move |rule| {

@@ -1,6 +1,6 @@
 //! Marks this broker in the metadata while it knows of damage in its logs, or its disk is full. A
-//! marked broker leads a partition only if no unmarked in-sync replica can. The mark takes it out of
-//! no ISR, because its records are still good copies.
+//! marked broker leads a partition only if no unmarked in-sync replica can. The mark takes it out
+//! of no ISR, because its records are still good copies.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -44,7 +44,7 @@ pub(in crate::server) async fn keep(metadata: Metadata, replicas: Arc<ReplicaMan
             _ => {}
         }
         was_damaged = found.is_some();
-        // It leads again only with the room that a move needs, or leaders would change every minute.
+        // It leads again only with the room that a move needs, so that leaders do not flap.
         let purpose = if is_full { DiskUse::Move } else { DiskUse::Produce };
         is_full = !room.admits(purpose, BATCH_BYTES);
         let Some(epoch) = replicas.broker_epoch() else {

@@ -109,7 +109,7 @@ pub(super) fn add(
         let user = &permission.user;
         let is_defined = file.users.iter().any(|known| known.name == *user);
         if is_defined && cluster.users.contains(user) && !imported.contains(user) && !are_same_users {
-            let reason = "the cluster has a user of this name, who may be somebody else; rename the user in the \
+            let reason = "the cluster has a user of this name, who may be a namesake; rename the user in the \
                           file, or pass --same-users";
             plan.omit(Subject::new("permission", &permission.vhost, user), reason);
             continue;
