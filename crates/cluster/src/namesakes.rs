@@ -69,7 +69,7 @@ pub(crate) fn after_restore(
                 queue.name
             );
             Err(Refusal::new(ErrorCode::InvalidRequest, text).with_advice(
-                "delete that queue, restore the topic, and create the queue again with --from; or restore it \
+                "delete that queue, restore the topic, and create the queue again with a start; or restore it \
                  under another name",
             ))
         }

@@ -206,7 +206,7 @@ impl QueueImage {
                     self.name
                 );
                 Err(Refusal::new(ErrorCode::InvalidConfig, text)
-                    .with_advice("run `tidelog queue alter` with --hold to keep them, or with --no-hold"))
+                    .with_advice("set its config share.retention.hold to true to keep them, or to false"))
             }
             None => received.check_met_by(&self.configs),
         }
