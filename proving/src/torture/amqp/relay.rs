@@ -95,7 +95,8 @@ pub(super) async fn run(load: &Load, operator: &Client) -> Result<RelayCounts> {
     };
     let settle = async {
         let (policy_changes, ()) = tokio::try_join!(govern, send)?;
-        let (last, deadline) = (policy(LIMITS[0]), Instant::now() + 4 * TIMEOUT);
+        // A new time to live would spare the messages that wait.
+        let (last, deadline) = (policy(("max-length", 0)), Instant::now() + 4 * TIMEOUT);
         loop {
             // A change that seemed to fail may take effect late.
             insist("setting the last policy", || routing.tools().set_policy(&last)).await?;
