@@ -68,23 +68,10 @@ pub struct RaftConfig {
     /// Number of log entries that are kept although a snapshot covers them, so that a slightly
     /// lagging follower needs no snapshot.
     pub keep_after_snapshot: u64,
-    /// Timeout for sending one snapshot segment.
-    pub snapshot_timeout: Duration,
 }
 
-/// Returns the length of openraft's own leader lease. After a message from a leader, openraft
-/// refuses every vote for this long, even if that leader is dead. The lease equals openraft's
-/// maximum election timeout, so this is the smallest such timeout that openraft accepts for the
-/// given heartbeat interval.
-pub(crate) fn openraft_lease(heartbeat: Duration) -> Duration {
-    heartbeat + Duration::from_millis(2)
-}
-
-/// Returns the longest gap between two messages of a healthy leader. openraft sends a heartbeat
-/// only at a tick, and it ticks every one and a half heartbeat intervals.
-pub(crate) fn openraft_tick(heartbeat: Duration) -> Duration {
-    heartbeat * 3 / 2
-}
+/// Time that a voter may take to sync its disk and respond.
+pub(crate) const SYNC_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Default for RaftConfig {
     fn default() -> Self {
@@ -94,7 +81,6 @@ impl Default for RaftConfig {
             election_max: Duration::from_secs(1),
             snapshot_after: 10_000,
             keep_after_snapshot: 2_000,
-            snapshot_timeout: Duration::from_secs(10),
         }
     }
 }

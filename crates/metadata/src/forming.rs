@@ -51,6 +51,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use openraft::BasicNode;
+use openraft::async_runtime::WatchReceiver;
 use thiserror::Error;
 use tidelog_cluster::voting::MetadataLeader;
 use tidelog_proto::internal::v1 as pb;
@@ -291,7 +292,7 @@ impl Bootstrap {
     /// Returns the log index of this node's membership config, or 0 if it has none.
     fn membership_index(&self) -> u64 {
         let metrics = self.raft.metrics();
-        let metrics = metrics.borrow();
+        let metrics = metrics.borrow_watched();
         metrics.membership_config.log_id().map_or(0, |id| id.index)
     }
 
@@ -301,7 +302,7 @@ impl Bootstrap {
     async fn is_alone(&self) -> bool {
         let (member, others, leader) = {
             let metrics = self.raft.metrics();
-            let metrics = metrics.borrow();
+            let metrics = metrics.borrow_watched();
             let membership = metrics.membership_config.membership();
             let node = self.config.node_id();
             // A node on a new data directory has an empty membership while it has received only the

@@ -8,6 +8,7 @@ use prost::Message;
 use tidelog_proto::internal::v1 as peer;
 
 use crate::codec::{self, Value, command, outcome, raft, record, rpc};
+use crate::snapshots::Arrival;
 use crate::store::snapshot::SnapshotState;
 
 /// Decodes `data` as every kind of value and message.
@@ -52,8 +53,8 @@ fn snapshot(data: &[u8]) {
     // Treat the last four bytes as the old checksum, and replace them with the correct checksum.
     if let Some((body, _)) = sealed.split_last_chunk::<4>() {
         let bytes = [body, &crc32c::crc32c(body).to_le_bytes()].concat();
-        if let Ok((_, state)) = SnapshotState::from_bytes(&bytes) {
-            let again = SnapshotState::from_bytes(&state.to_bytes()).map(|(_, state)| state);
+        if let Ok(state) = SnapshotState::from_bytes(&bytes) {
+            let again = SnapshotState::from_bytes(&state.to_bytes());
             assert_eq!(
                 again.ok(),
                 Some(state),
@@ -65,18 +66,11 @@ fn snapshot(data: &[u8]) {
 
 fn messages(data: &[u8]) {
     let _ = peer::AppendEntriesRequest::decode(data).map(rpc::append_from);
-    let _ = peer::AppendEntriesResponse::decode(data).map(rpc::appended_from);
+    let _ = peer::AppendEntriesResponse::decode(data).map(|message| rpc::appended_from(message, None, None));
     let _ = peer::VoteRequest::decode(data).map(|message| rpc::vote_request_from(&message));
     let _ = peer::VoteResponse::decode(data).map(|message| rpc::voted_from(&message));
-    let _ = peer::InstallSnapshotRequest::decode(data).map(rpc::segment_from);
+    let _ = peer::InstallSnapshotRequest::decode(data).map(|segment| Arrival::default().add(segment));
     let _ = peer::ProposeRequest::decode(data).map(|message| message.command.map(command::from_message));
-    if let Ok(peer::InstallSnapshotResponse {
-        mismatch: Some(mismatch),
-        ..
-    }) = peer::InstallSnapshotResponse::decode(data)
-    {
-        let _ = rpc::mismatch_from(mismatch);
-    }
 }
 
 #[cfg(test)]

@@ -3,15 +3,16 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use openraft::async_runtime::WatchReceiver;
 use openraft::raft::AppendEntriesRequest;
-use openraft::{Config, ServerState, SnapshotPolicy};
+use openraft::{Config, ServerState, SnapshotPolicy, StepDownPolicy};
 use parking_lot::Mutex;
 use thiserror::Error;
 use tidelog_cluster::command::InitCluster;
 use tidelog_cluster::level::SupportedLevels;
 use tidelog_cluster::voting::MetadataLeader;
 use tidelog_cluster::{ClusterImage, Command, FeatureLevel, MetadataIndex};
-use tidelog_fair::Resources;
+use tidelog_fair::{Limit, Pool, Resources};
 use tidelog_storage::rocks::DiskWaits;
 use tidelog_types::{BrokerId, ClusterId, DirectoryId};
 use tokio::runtime::Runtime;
@@ -25,6 +26,7 @@ use crate::config::{MetadataConfig, RaftConfig};
 use crate::contact::LastContact;
 use crate::forming::{Bootstrap, FormError, Formation};
 use crate::leader::LeaderTracker;
+use crate::log_cuts;
 use crate::membership;
 use crate::network::Network;
 use crate::node_id::RaftNodeId;
@@ -34,23 +36,23 @@ use crate::quorum::QuorumAck;
 use crate::quorum_check::{self, InboundCalls};
 use crate::raft_election::Elections;
 use crate::raft_types::{Raft, TypeConfig};
+use crate::security_gate::SecurityGate;
 use crate::spaces::Shortages;
 use crate::step_down::{self, Leadership};
 use crate::store::agreement::Agreement;
 use crate::store::{self, DbError};
-use crate::turns::Turns;
 use crate::voters::VoterChanges;
 
 /// Number of threads in Raft's own runtime.
 const RAFT_THREADS: usize = 2;
 /// Timeout for assigning a new cluster its id, after which the command is retried.
 const NAMING_TIMEOUT: Duration = Duration::from_secs(5);
-/// Maximum size of a snapshot segment on the wire, in bytes.
-const SNAPSHOT_SEGMENT_BYTES: u64 = 1024 * 1024;
-/// Maximum number of log entries per `AppendEntries` request. Together with the log store's limit
-/// on bytes per read, this keeps a request within the gRPC message size limit, even with the
-/// largest commands.
-const MAX_ENTRIES_PER_CALL: u64 = 256;
+/// The commands of a broker's callers that are on their way through Raft.
+const CHANGES: Limit = Limit {
+    name: "metadata_changes",
+    unit: "metadata changes in flight",
+    capacity: 16,
+};
 /// Time for which a shutdown waits for the last users of the database.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -91,7 +93,9 @@ struct Inner {
     leadership: Arc<Leadership>,
     /// See [`VoterChanges::changing`].
     changing: Arc<tokio::sync::Mutex<()>>,
-    turns: Turns,
+    /// See [`CHANGES`].
+    turns: Pool,
+    gate: SecurityGate,
     shortages: Shortages,
     agreement: Agreement,
     /// Set if the leader's log contradicts an entry that this node has applied. Describes the
@@ -101,6 +105,8 @@ struct Inner {
     waits: Arc<DiskWaits>,
     /// Cancelled when the database has closed.
     closed: CancellationToken,
+    /// Cancelled when Raft has stopped.
+    ended: CancellationToken,
     /// Ends every task of this node.
     stop: CancellationToken,
     runtime: Mutex<Option<Runtime>>,
@@ -136,7 +142,7 @@ impl Metadata {
             .enable_all()
             .build()
             .map_err(|error| StartError::Raft(error.to_string()))?;
-        match runtime.spawn(open(config, peers, Turns::new(resources))).await {
+        match runtime.spawn(open(config, peers, resources.pool(CHANGES))).await {
             Ok(Ok(inner)) => {
                 inner.shortages.report(&inner.images, resources);
                 *inner.runtime.lock() = Some(runtime);
@@ -338,7 +344,7 @@ impl Metadata {
     /// Returns the error that stopped Raft, if any. The broker must then stop too.
     pub fn failure(&self) -> Option<String> {
         let metrics = self.inner.raft.metrics();
-        let metrics = metrics.borrow();
+        let metrics = metrics.borrow_watched();
         let stopped = metrics.running_state.as_ref().err().map(ToString::to_string);
         let stopped = stopped.map(|text| crate::raft_types::stop_reason(&text).to_owned());
         self.inner.contradiction.get().cloned().or(stopped)
@@ -350,7 +356,7 @@ impl Metadata {
     pub(crate) fn check_agreement(&self, request: &AppendEntriesRequest<TypeConfig>) -> Result<(), Status> {
         // Skip the check for a deposed leader, which may hold uncommitted entries. Raft rejects its
         // request anyway.
-        if request.vote < self.inner.raft.metrics().borrow().vote {
+        if request.vote < self.inner.raft.metrics().borrow_watched().vote {
             return Ok(());
         }
         let entries = request.entries.iter().map(|entry| entry.log_id);
@@ -369,10 +375,7 @@ impl Metadata {
 
     /// Waits until Raft fails or is shut down; the broker must stop then.
     pub async fn failed(&self) -> String {
-        // Watch the server metrics: their channel closes when Raft stops, and they seldom change,
-        // so there are few wakeups.
-        let mut server = self.inner.raft.server_metrics();
-        while server.changed().await.is_ok() {}
+        self.inner.ended.cancelled().await;
         self.failure()
             .unwrap_or_else(|| "the raft task has exited".to_owned())
     }
@@ -420,8 +423,12 @@ impl Metadata {
         &self.inner.shortages
     }
 
-    pub(crate) fn turns(&self) -> &Turns {
+    pub(crate) fn turns(&self) -> &Pool {
         &self.inner.turns
+    }
+
+    pub(crate) fn gate(&self) -> &SecurityGate {
+        &self.inner.gate
     }
 
     pub(crate) fn raft(&self) -> &Raft {
@@ -442,7 +449,7 @@ impl Metadata {
     }
 }
 
-async fn open(config: MetadataConfig, peers: PeerPool, turns: Turns) -> Result<Inner, StartError> {
+async fn open(config: MetadataConfig, peers: PeerPool, turns: Pool) -> Result<Inner, StartError> {
     let stores = store::open(&config.path, &config.owner()).await?;
     let published = stores.state.published().clone();
     // Set the cluster id before the first call to another broker, so that every call carries it.
@@ -492,18 +499,27 @@ async fn open(config: MetadataConfig, peers: PeerPool, turns: Turns) -> Result<I
         leadership: Arc::clone(&leadership),
         changing: Arc::default(),
         turns,
+        gate: SecurityGate::new(),
         shortages: Shortages::default(),
         agreement: stores.agreement,
         contradiction: OnceLock::new(),
         supported_levels: Mutex::default(),
         waits: stores.waits,
         closed: stores.closed,
+        ended: CancellationToken::new(),
         stop: stop.clone(),
         runtime: Mutex::new(None),
         raft: raft.clone(),
         peers: peers.clone(),
         config: config.clone(),
     };
+    let (mut server, ended) = (raft.server_metrics(), inner.ended.clone().drop_guard());
+    tokio::spawn(async move {
+        while server.changed().await.is_ok() {}
+        drop(ended);
+    });
+    let cuts = published.cut.subscribe();
+    tokio::spawn(log_cuts::run(raft.clone(), stores.db, cuts, stop.clone()));
     let leaders = LeaderTracker {
         config: config.clone(),
         raft: raft.clone(),
@@ -568,35 +584,26 @@ async fn open(config: MetadataConfig, peers: PeerPool, turns: Turns) -> Result<I
     Ok(inner)
 }
 
-#[allow(deprecated)] // `send_snapshot_timeout` has no default but the deprecated one.
 fn raft_config(raft: &RaftConfig) -> Result<Config, StartError> {
     let ms = |duration: Duration| duration.as_millis() as u64;
-    let mut config = Config {
+    let config = Config {
         cluster_name: "tidelog".to_owned(),
         heartbeat_interval: ms(raft.heartbeat),
         election_timeout_min: ms(raft.election_min),
         election_timeout_max: ms(raft.election_max),
-        // Elections are triggered by `raft_election.rs`.
+        // `raft_election.rs` triggers all elections, and `voters.rs` lets a removed leader resign.
         enable_elect: false,
-        install_snapshot_timeout: ms(raft.snapshot_timeout),
-        send_snapshot_timeout: ms(raft.snapshot_timeout),
-        snapshot_max_chunk_size: SNAPSHOT_SEGMENT_BYTES,
-        max_payload_entries: MAX_ENTRIES_PER_CALL,
+        enable_leader_restore: Some(false),
+        removed_leader_step_down: StepDownPolicy::Never,
+        // A broker may start on an older copy of its volume.
+        allow_log_reversion: Some(true),
         snapshot_policy: SnapshotPolicy::LogsSinceLast(raft.snapshot_after),
-        // A follower that lags by more entries than this is sent a snapshot. With this threshold, a
-        // snapshot that is ahead of that follower exists.
-        replication_lag_threshold: raft.snapshot_after + raft.keep_after_snapshot,
         max_in_snapshot_log_to_keep: raft.keep_after_snapshot,
         ..Config::default()
     };
-    let timings = |error: openraft::ConfigError| StartError::Timings(timing_fault(&error));
-    config = config.validate().map_err(timings)?;
-    // openraft's leader lease equals its maximum election timeout, and applies even if the leader
-    // is known to be dead. `service.rs` implements its own lease, so make openraft's lease as short
-    // as allowed.
-    config.election_timeout_min = config.heartbeat_interval + 1;
-    config.election_timeout_max = ms(crate::config::openraft_lease(raft.heartbeat));
-    config.validate().map_err(timings)
+    config
+        .validate()
+        .map_err(|error| StartError::Timings(timing_fault(&error)))
 }
 
 /// Describes an error of openraft's configuration with the keys of the broker's configuration.

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::ServerState;
+use openraft::async_runtime::WatchReceiver;
 use tidelog_cluster::voting::{MetadataLeader, believed_leader};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -54,7 +55,7 @@ impl LeaderTracker {
                 // Report a leader only if the stored vote is committed and is a vote for that
                 // leader. The vote is uncommitted while an elected node is not yet confirmed as
                 // leader. While a snapshot arrives, the vote may still be for an earlier leader.
-                let is_of_leader = server.vote.leader_id().voted_for() == server.current_leader;
+                let is_of_leader = Some(server.vote.leader_id.node_id) == server.current_leader;
                 let observed = broker
                     .filter(|_| server.vote.is_committed() && is_of_leader && !is_given_up)
                     .map(|broker| MetadataLeader { term, broker });
@@ -97,7 +98,7 @@ impl LeaderTracker {
     }
 
     fn is_isolated(&self) -> bool {
-        let leads = self.raft.metrics().borrow().state == ServerState::Leader;
+        let leads = self.raft.metrics().borrow_watched().state == ServerState::Leader;
         !leads && self.contact.age() > self.config.raft.election_max
     }
 }

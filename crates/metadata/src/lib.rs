@@ -24,7 +24,6 @@
 //!
 //! - [`handle`]: [`Metadata`], the handle that the rest of the broker holds
 //! - [`mod@propose`]: proposing commands to the local or remote leader
-//! - `turns`: the bounds on clients' commands in flight
 //! - [`peer`]: channels between brokers, with an identity on every request
 //! - [`forming`]: a cluster's first start, wiped disks and learners
 //! - `membership_change`: how the leader admits a joining node
@@ -33,6 +32,8 @@
 //! - `store`: log, vote, state and snapshots on disk
 //! - `codec`: protobuf, on disk and between brokers
 //! - `network`, `reach`: Raft's outgoing requests, and which brokers respond to them
+//! - `snapshots`: sending and receiving a snapshot in segments
+//! - `log_cuts`: cutting the log by its size, and after a schema's removal
 //! - `contact`: when this node last received a message from the leader
 //! - `raft_election`, `pre_vote`: when this node campaigns, and the pre-vote that comes first
 //! - `leader`: the current leader, even on a node that no other node can reach
@@ -50,6 +51,7 @@ pub mod forming;
 pub mod fuzz;
 pub mod handle;
 mod leader;
+mod log_cuts;
 mod membership;
 mod membership_change;
 mod network;
@@ -62,14 +64,13 @@ mod quorum_check;
 mod raft_election;
 mod raft_types;
 mod reach;
-mod runtime;
 mod security_gate;
 pub mod service;
 mod sleep;
+mod snapshots;
 mod spaces;
 mod step_down;
 mod store;
-mod turns;
 mod voters;
 
 #[cfg(test)]

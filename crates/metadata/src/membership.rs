@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use openraft::async_runtime::WatchReceiver;
 use tidelog_cluster::voters::Handover;
 use tidelog_types::BrokerId;
 
@@ -11,7 +12,7 @@ use crate::raft_types::{LogId, Membership, Raft};
 
 /// Returns the voters that this node knows, with their peer addresses.
 pub(crate) fn voters(raft: &Raft, peers: &PeerPool) -> BTreeMap<BrokerId, String> {
-    let stored = std::sync::Arc::clone(&raft.metrics().borrow().membership_config);
+    let stored = std::sync::Arc::clone(&raft.metrics().borrow_watched().membership_config);
     let voters = stored.voter_ids().filter_map(|node| {
         let broker = RaftNodeId(node).broker()?;
         let joined_at = || Some(stored.membership().get_node(&node)?.addr.clone());
@@ -33,7 +34,7 @@ pub(crate) fn other_nodes(membership: &Membership, node: RaftNodeId) -> BTreeSet
 /// True if this node is losing its vote, and must give it to a candidate whose log ends at `last`,
 /// however long its own is.
 pub(crate) async fn hands_over_to(raft: &Raft, node: RaftNodeId, last: Option<LogId>) -> bool {
-    let stored = std::sync::Arc::clone(&raft.metrics().borrow().membership_config);
+    let stored = std::sync::Arc::clone(&raft.metrics().borrow_watched().membership_config);
     // A voter responds without waiting for Raft, which may be waiting for the disk.
     let Some(last) = last.filter(|_| stored.voter_ids().all(|voter| voter != node.0)) else {
         return false;

@@ -22,18 +22,18 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use openraft::{BasicNode, ChangeMembers, RaftMetrics};
+use openraft::async_runtime::WatchReceiver;
+use openraft::{BasicNode, ChangeMembers};
 use tidelog_proto::internal::v1 as pb;
 use tidelog_proto::internal::v1::raft_client::RaftClient;
 use tidelog_types::BrokerId;
-use tokio::sync::watch;
 use tonic::{Code, Status};
 
 use crate::handle::Metadata;
 use crate::membership::other_nodes;
 use crate::node_id::RaftNodeId;
 use crate::peer::Lane;
-use crate::raft_types::Membership;
+use crate::raft_types::{Membership, Metrics, Watch};
 
 /// Timeout for a broker to report its node id.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(1);
@@ -67,7 +67,7 @@ pub(crate) async fn admit(metadata: &Metadata, node: RaftNodeId, address: &str) 
     if voted || voters.contains(&node.0) {
         add_learner(metadata, node, address).await?;
         let raft = metadata.raft();
-        let last = raft.data_metrics().borrow().last_log.map(|id| id.index);
+        let last = raft.data_metrics().borrow_watched().last_log.map(|id| id.index);
         has_caught_up(raft.metrics(), node, last).await?;
         let next: BTreeSet<u64> = voters
             .iter()
@@ -94,7 +94,7 @@ pub(crate) async fn admit(metadata: &Metadata, node: RaftNodeId, address: &str) 
 
 fn membership(metadata: &Metadata) -> Membership {
     let metrics = metadata.raft().metrics();
-    let metrics = metrics.borrow();
+    let metrics = metrics.borrow_watched();
     metrics.membership_config.membership().clone()
 }
 
@@ -118,18 +118,18 @@ async fn add_learner(metadata: &Metadata, node: RaftNodeId, address: &str) -> Re
 /// weak: it only means that the node needs no snapshot, so the node may be thousands of entries
 /// behind.
 async fn has_caught_up(
-    mut metrics: watch::Receiver<RaftMetrics<u64, BasicNode>>,
+    mut metrics: Watch<Metrics>,
     node: RaftNodeId,
     last: Option<u64>,
 ) -> Result<(), Status> {
-    let has_it = |metrics: &RaftMetrics<u64, BasicNode>| {
+    let has_it = |metrics: &Metrics| {
         // Only a leader has replication metrics.
         let Some(known) = &metrics.replication else {
             return true;
         };
         known.get(&node.0).copied().flatten().map(|id| id.index) >= last
     };
-    let led = metrics.wait_for(has_it).await;
+    let led = metrics.wait_until(has_it).await;
     let led = led.map_err(|error| not_taken(&error))?;
     match &led.replication {
         Some(_) => Ok(()),
@@ -225,30 +225,31 @@ async fn node_at(metadata: &Metadata, broker: BrokerId) -> Result<RaftNodeId, St
 mod tests {
     use std::collections::BTreeMap;
 
-    use openraft::CommittedLeaderId;
+    use openraft::WatchSender;
+    use openraft::type_config::TypeConfigExt;
 
     use super::*;
-    use crate::raft_types::LogId;
+    use crate::raft_types::{TypeConfig, log_id};
 
     #[tokio::test]
     async fn node_is_caught_up_at_last_entry() {
         let node = RaftNodeId(7);
         let at = |index: Option<u64>| {
-            let mut metrics = RaftMetrics::new_initial(1);
-            let id = index.map(|index| LogId::new(CommittedLeaderId::new(1, 1), index));
+            let mut metrics = Metrics::new_initial(1);
+            let id = index.map(|index| log_id(1, 1, index));
             metrics.replication = Some(BTreeMap::from([(node.0, id)]));
             metrics
         };
-        let (sender, receiver) = watch::channel(at(None));
+        let (sender, receiver) = TypeConfig::watch_channel(at(None));
         let mut waiting = tokio::spawn(has_caught_up(receiver.clone(), node, Some(12_000)));
         for behind in [Some(0), Some(11_999)] {
-            sender.send_replace(at(behind));
+            sender.send(at(behind)).unwrap();
             tokio::task::yield_now().await;
             assert!(!waiting.is_finished(), "{behind:?}");
         }
-        sender.send_replace(at(Some(12_000)));
+        sender.send(at(Some(12_000))).unwrap();
         (&mut waiting).await.unwrap().unwrap();
-        sender.send_replace(RaftMetrics::new_initial(1));
+        sender.send(Metrics::new_initial(1)).unwrap();
         has_caught_up(receiver, node, Some(12_000)).await.unwrap_err();
     }
 }

@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use openraft::async_runtime::WatchReceiver;
 use tidelog_cluster::voting::{PRE_VOTE_TIMEOUT, PreVote, PreVoteRound};
 use tidelog_proto::internal::v1 as pb;
 use tidelog_proto::internal::v1::raft_client::RaftClient;
@@ -37,12 +38,12 @@ impl PreVoter {
     ) -> bool {
         let (me, voters) = {
             let metrics = self.raft.metrics();
-            let metrics = metrics.borrow();
+            let metrics = metrics.borrow_watched();
             let sets = metrics.membership_config.membership().get_joint_config();
             let voters: Vec<Vec<u64>> = sets.iter().map(|set| set.iter().copied().collect()).collect();
             (metrics.id, voters)
         };
-        let last = self.raft.data_metrics().borrow().last_log;
+        let last = self.raft.data_metrics().borrow_watched().last_log;
         let mut others: Vec<u64> = voters.iter().flatten().copied().collect();
         others.sort_unstable();
         others.dedup();

@@ -8,7 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::ServerState;
-use openraft::error::{ClientWriteError, RaftError};
+use openraft::async_runtime::WatchReceiver;
+use openraft::errors::{ClientWriteError, RaftError};
 use thiserror::Error;
 use tidelog_cluster::ClusterImage;
 use tidelog_cluster::{Command, FeatureLevel, MetadataIndex, Outcome, Proposal, level, proposer, retirement};
@@ -19,7 +20,6 @@ use tidelog_proto::internal::v1::propose_response::Result as Proposed;
 use tidelog_types::advice::HasAdvice;
 use tidelog_types::sickness::Symptom;
 use tidelog_types::{BrokerId, ErrorCode, Refusal};
-use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
 use crate::codec::{command, outcome};
@@ -28,6 +28,7 @@ use crate::membership::other_nodes;
 use crate::node_id::RaftNodeId;
 use crate::peer::{Lane, is_refused};
 use crate::raft_types::{EncodedCommand, Raft};
+use crate::security_gate::Place;
 
 /// Maximum timeout of a proposal.
 pub const MAX_PROPOSE_TIMEOUT: Duration = Duration::from_mins(1);
@@ -222,7 +223,7 @@ impl Metadata {
         if let Some(refused) = self.refuse_too_large(command, command::to_bytes(command).len()) {
             return Ok(refused);
         }
-        let pool = &self.turns().of_callers;
+        let pool = self.turns();
         let _turn = if proposer::is_for_clients(command) {
             match tokio::time::timeout(turn_wait(timeout), pool.take(party, 1)).await {
                 Ok(turn) => Some(turn),
@@ -323,7 +324,12 @@ impl Metadata {
         timeout: Duration,
     ) -> Option<LocalProposal> {
         // A new leader may not yet have applied what its predecessor acknowledged.
-        let last = self.raft().metrics().borrow().last_log_index.unwrap_or_default();
+        let last = self
+            .raft()
+            .metrics()
+            .borrow_watched()
+            .last_log_index
+            .unwrap_or_default();
         if !self.catches_up(MetadataIndex(last), timeout).await {
             return Some(LocalProposal::NotLeader);
         }
@@ -356,7 +362,7 @@ impl Metadata {
         let node = RaftNodeId::new(register.broker, register.directory);
         let (is_stranger, has_successor) = {
             let metrics = self.raft().metrics();
-            let metrics = metrics.borrow();
+            let metrics = metrics.borrow_watched();
             let membership = metrics.membership_config.membership();
             let is_stranger = metrics.state == ServerState::Leader && membership.get_node(&node.0).is_none();
             (is_stranger, !other_nodes(membership, node).is_empty())
@@ -410,25 +416,15 @@ impl Metadata {
             return LocalProposal::Applied(refused);
         }
         let deadline = Instant::now() + timeout;
-        let leads = || !self.leadership().is_resigning() && self.is_leader();
-        if !leads() {
+        if self.leadership().is_resigning() || !self.is_leader() {
             return LocalProposal::NotLeader;
         }
-        let (gate, turn_by) = (&self.turns().gate, Instant::now() + turn_wait(timeout));
+        let (gate, turn_by) = (self.gate(), Instant::now() + turn_wait(timeout));
         let changes_security = matches!(command, Command::AlterSecurity(_));
         let place = if changes_security || authorized_at.is_some() {
             match tokio::time::timeout_at(turn_by, gate.enter(&bytes.0, changes_security)).await {
                 Ok(place) => Some(place),
                 Err(_) => return LocalProposal::NotLeader,
-            }
-        } else {
-            None
-        };
-        let turn = if proposer::is_for_clients(command) {
-            let waiting = Arc::clone(&self.turns().in_raft).acquire_owned();
-            match tokio::time::timeout_at(turn_by, waiting).await {
-                Ok(Ok(turn)) if leads() => Some(turn),
-                _ => return LocalProposal::NotLeader,
             }
         } else {
             None
@@ -445,8 +441,8 @@ impl Metadata {
         if let Some(refused) = self.refuse_level(command) {
             return LocalProposal::Applied(refused);
         }
-        // In a task of its own, the command keeps its turn even if its caller leaves.
-        let writing = tokio::spawn(Self::write(self.raft().clone(), bytes, [place, turn]));
+        // In a task of its own, the command keeps its place even if its caller leaves.
+        let writing = tokio::spawn(Self::write(self.raft().clone(), bytes, place));
         match tokio::time::timeout_at(deadline, writing).await {
             Ok(Ok(result)) => result,
             Ok(Err(error)) => LocalProposal::Indeterminate(error.to_string()),
@@ -454,11 +450,7 @@ impl Metadata {
         }
     }
 
-    async fn write(
-        raft: Raft,
-        command: EncodedCommand,
-        _turns: [Option<OwnedSemaphorePermit>; 2],
-    ) -> LocalProposal {
+    async fn write(raft: Raft, command: EncodedCommand, _place: Option<Place>) -> LocalProposal {
         match tokio::time::timeout(MAX_PROPOSE_TIMEOUT, raft.client_write(command)).await {
             Err(_) => LocalProposal::timed_out(MAX_PROPOSE_TIMEOUT),
             Ok(Ok(written)) => match outcome::from_bytes(&written.data.0) {
@@ -466,6 +458,9 @@ impl Metadata {
                 Err(error) => LocalProposal::Indeterminate(error.to_string()),
             },
             Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_)))) => LocalProposal::NotLeader,
+            Ok(Err(RaftError::APIError(_))) => {
+                LocalProposal::Indeterminate("the metadata leader has changed meanwhile".to_owned())
+            }
             Ok(Err(error)) => LocalProposal::Stopped(error.to_string()),
         }
     }

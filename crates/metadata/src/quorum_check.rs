@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use openraft::ServerState;
+use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
 use tidelog_cluster::inbound_monitor::{CHECK_INTERVAL, InboundMonitor};
 use tidelog_cluster::voting::{PreVoteRound, has_lost_majority, is_indispensable};
@@ -48,7 +49,7 @@ pub(crate) async fn run(
         let mut leader_since: Option<(u64, Instant)> = None;
         let mut server = pre_voter.raft.server_metrics();
         while server
-            .wait_for(|server| server.state == ServerState::Leader)
+            .wait_until(|server| server.state == ServerState::Leader)
             .await
             .is_ok()
         {
@@ -73,7 +74,7 @@ pub(crate) async fn run(
 /// `leader_since` holds the term and the time at which this node became leader.
 fn lacks_quorum(pre_voter: &PreVoter, lease: Duration, leader_since: &mut Option<(u64, Instant)>) -> bool {
     let metrics = pre_voter.raft.metrics();
-    let metrics = metrics.borrow();
+    let metrics = metrics.borrow_watched();
     if metrics.state != ServerState::Leader {
         *leader_since = None;
         return false;
@@ -83,13 +84,13 @@ fn lacks_quorum(pre_voter: &PreVoter, lease: Duration, leader_since: &mut Option
     let (_, since) = *leader_since.insert(known.unwrap_or((term, Instant::now())));
     let sets = metrics.membership_config.membership().get_joint_config().iter();
     let voters: Vec<Vec<u64>> = sets.map(|set| set.iter().copied().collect()).collect();
-    let acked = metrics.millis_since_quorum_ack.map(Duration::from_millis);
+    let acked = crate::quorum::since_ack(&metrics);
     !is_indispensable(&voters, &metrics.id) && has_lost_majority(acked, since.elapsed(), lease)
 }
 
 fn has_too_few_callers(inbound: &InboundCalls, pre_voter: &PreVoter) -> bool {
     let metrics = pre_voter.raft.metrics();
-    let metrics = metrics.borrow();
+    let metrics = metrics.borrow_watched();
     let Some(me) = RaftNodeId(metrics.id).broker() else {
         return false;
     };

@@ -26,6 +26,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use openraft::ServerState;
+use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
 use rand::RngExt;
 use tidelog_cluster::ClusterImage;
@@ -37,12 +38,11 @@ use tidelog_types::BrokerId;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::config::{RaftConfig, openraft_lease};
+use crate::config::{RaftConfig, SYNC_TIMEOUT};
 use crate::contact::LastContact;
 use crate::membership;
 use crate::node_id::RaftNodeId;
 use crate::pre_vote::PreVoter;
-use crate::runtime::SYNC_TIMEOUT;
 use crate::step_down::{self, Leadership};
 
 const DIAL_TIMEOUT: Duration = Duration::from_millis(200);
@@ -84,8 +84,7 @@ impl Elections {
         let voters = membership::voters(&self.pre_voter.raft, peers);
         let turn = wait_for_turn(voters.into_keys(), peers.me(), sick);
         let last = self.contact.at();
-        let free_at = (last + openraft_lease(self.timings.heartbeat)).max(Instant::now());
-        tokio::time::sleep_until((free_at + turn).into()).await;
+        tokio::time::sleep(turn).await;
         if self.contact.shuns(sick) {
             self.campaign(KnownLeader::Leader(sick), last, "the metadata leader is sick")
                 .await;
@@ -99,7 +98,7 @@ impl Elections {
         let mut server = self.pre_voter.raft.server_metrics();
         if server.borrow_and_update().state == ServerState::Leader {
             let _ = server
-                .wait_for(|server| server.state != ServerState::Leader)
+                .wait_until(|server| server.state != ServerState::Leader)
                 .await;
             self.contact.note_candidacy();
         }
@@ -153,7 +152,7 @@ impl Elections {
     /// Returns the length of silence after which the leader is suspected. It leaves a margin,
     /// because each suspicion costs a connection, and with TLS a handshake.
     fn quiet(&self) -> Duration {
-        crate::config::openraft_tick(self.timings.heartbeat) + self.timings.heartbeat / 2
+        2 * self.timings.heartbeat
     }
 
     /// Waits until the leader may have failed. Returns true if a connection to it broke.
@@ -212,7 +211,7 @@ impl Elections {
             let term = |last| term_after_start(last, now.as_millis() as u64, skipped);
             step_down::vote_for_no_node(&self.pre_voter.raft, term).await;
         }
-        if let Err(error) = self.pre_voter.raft.trigger().elect().await {
+        if let Err(error) = self.pre_voter.raft.trigger().elect(false).await {
             tracing::warn!(
                 error = error.to_string(),
                 "this broker cannot start a metadata leader election, because its metadata service has \
@@ -230,7 +229,7 @@ impl Elections {
     /// stepped down recently. The value is the leader that the node currently follows, if any.
     fn may_campaign(&self) -> Option<KnownLeader> {
         let metrics = self.pre_voter.raft.metrics();
-        let metrics = metrics.borrow();
+        let metrics = metrics.borrow_watched();
         let mut voters = metrics.membership_config.voter_ids();
         if metrics.state == ServerState::Leader
             || !voters.any(|voter| voter == metrics.id)
@@ -269,7 +268,7 @@ impl ElectionDelay {
         let lease = timings.election_max;
         match dial {
             Dial::Refused => Self {
-                at_least: openraft_lease(timings.heartbeat),
+                at_least: Duration::ZERO,
                 jitter: SPREAD,
                 since: "the metadata leader refuses connections",
             },
@@ -308,10 +307,7 @@ mod tests {
         let timings = RaftConfig::default();
         let lease = timings.election_max;
         let refused = ElectionDelay::with(Dial::Refused, true, &timings);
-        assert_eq!(
-            (refused.at_least, refused.jitter),
-            (openraft_lease(timings.heartbeat), SPREAD)
-        );
+        assert_eq!((refused.at_least, refused.jitter), (Duration::ZERO, SPREAD));
         for dial in [Dial::Connected, Dial::Unclear] {
             let silent = ElectionDelay::with(dial, false, &timings);
             assert_eq!(silent.at_least, lease + timings.election_min);

@@ -1,17 +1,34 @@
 //! Aliases of openraft's types for this crate's type config.
 
-use std::io::Cursor;
+use std::fmt;
 
+use bytes::Bytes;
 use openraft::BasicNode;
-use serde::{Deserialize, Serialize};
+use openraft::impls::leader_id_adv::LeaderId;
+use openraft::type_config::alias;
+
+use crate::store::state::StateMachine;
 
 /// A command as stored in the log: protobuf bytes, decoded when applied.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq)]
 pub(crate) struct EncodedCommand(pub Vec<u8>);
+
+/// Hides the content, which may be a password's verifier.
+impl fmt::Display for EncodedCommand {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "a command of {} bytes", self.0.len())
+    }
+}
+
+impl fmt::Debug for EncodedCommand {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
 
 /// An outcome as the state machine returns it to the proposer: protobuf bytes, empty for Raft's
 /// internal entries.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct EncodedOutcome(pub Vec<u8>);
 
 openraft::declare_raft_types!(
@@ -19,21 +36,24 @@ openraft::declare_raft_types!(
     pub(crate) TypeConfig:
         D = EncodedCommand,
         R = EncodedOutcome,
-        NodeId = u64,
-        Node = BasicNode,
-        SnapshotData = Cursor<Vec<u8>>,
-        AsyncRuntime = crate::runtime::Runtime,
 );
 
-pub(crate) type Entry = openraft::Entry<TypeConfig>;
-pub(crate) type LogId = openraft::LogId<u64>;
+pub(crate) type AppendResult = openraft::raft::AppendResult<TypeConfig>;
+pub(crate) type Entry = alias::EntryOf<TypeConfig>;
+pub(crate) type LogId = alias::LogIdOf<TypeConfig>;
 pub(crate) type Membership = openraft::Membership<u64, BasicNode>;
-pub(crate) type Raft = openraft::Raft<TypeConfig>;
-pub(crate) type Snapshot = openraft::Snapshot<TypeConfig>;
-pub(crate) type SnapshotMeta = openraft::SnapshotMeta<u64, BasicNode>;
-pub(crate) type StorageError = openraft::StorageError<u64>;
-pub(crate) type StoredMembership = openraft::StoredMembership<u64, BasicNode>;
-pub(crate) type Vote = openraft::Vote<u64>;
+pub(crate) type Metrics = openraft::RaftMetrics<TypeConfig>;
+pub(crate) type Raft = openraft::Raft<TypeConfig, StateMachine>;
+pub(crate) type Snapshot = alias::SnapshotOf<TypeConfig, Bytes>;
+pub(crate) type SnapshotMeta = alias::SnapshotMetaOf<TypeConfig>;
+pub(crate) type StoredMembership = alias::StoredMembershipOf<TypeConfig>;
+pub(crate) type Vote = alias::VoteOf<TypeConfig>;
+pub(crate) type Watch<T> = alias::WatchReceiverOf<TypeConfig, T>;
+
+/// Returns the id of the entry at `index` that the leader `node_id` has written in `term`.
+pub(crate) fn log_id(term: u64, node_id: u64, index: u64) -> LogId {
+    LogId::new(LeaderId { term, node_id }, index)
+}
 
 /// Rewords openraft's text for the error that stopped it. openraft puts a dump of the failed
 /// operation before an error of the metadata database.

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::ServerState;
-use openraft::error::{InstallSnapshotError, RaftError};
-use openraft::raft::VoteResponse;
+use openraft::async_runtime::WatchReceiver;
+use openraft::raft::{AppendError, VoteResponse};
+use parking_lot::Mutex;
 use tidelog_cluster::proposer;
 use tidelog_cluster::sessions::Dial;
 use tidelog_cluster::voting::{
@@ -23,7 +24,6 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::{Request, Response, Status};
 
 use crate::codec::{DecodeError, command, outcome, raft, rpc};
-use crate::config::openraft_lease;
 use crate::contact::LastContact;
 use crate::handle::Metadata;
 use crate::membership;
@@ -31,7 +31,8 @@ use crate::membership_change::admit;
 use crate::node_id::RaftNodeId;
 use crate::peer::{CertifiedBroker, IdentityCheck, PeerRequest};
 use crate::propose::{LocalProposal, MAX_PROPOSE_TIMEOUT};
-use crate::raft_types::{LogId, Raft, Vote};
+use crate::raft_types::{LogId, Raft, TypeConfig, Vote};
+use crate::snapshots::{Arrival, Mismatch};
 
 /// Timeout for admitting a node to the group.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -43,10 +44,11 @@ pub type ProposeService = InterceptedService<MetadataServer<ProposeCalls>, Ident
 
 /// Serves the calls of the other metadata nodes.
 pub struct RaftCalls {
-    pub(crate) raft: Raft,
-    pub(crate) node: RaftNodeId,
-    pub(crate) contact: Arc<LastContact>,
-    pub(crate) metadata: Metadata,
+    raft: Raft,
+    node: RaftNodeId,
+    contact: Arc<LastContact>,
+    metadata: Metadata,
+    arrival: Mutex<Arrival>,
 }
 
 /// Serves proposals that other brokers forward.
@@ -61,6 +63,7 @@ impl Metadata {
             raft: self.raft().clone(),
             node: self.node_id(),
             contact: self.contact(),
+            arrival: Mutex::default(),
             metadata: self.clone(),
         };
         let server = RaftServer::new(calls)
@@ -115,7 +118,7 @@ impl RaftCalls {
     fn members(&self) -> Vec<u64> {
         self.raft
             .metrics()
-            .borrow()
+            .borrow_watched()
             .membership_config
             .nodes()
             .map(|(id, _)| *id)
@@ -124,14 +127,14 @@ impl RaftCalls {
 
     fn voters(&self) -> BTreeSet<u64> {
         let metrics = self.raft.metrics();
-        let metrics = metrics.borrow();
+        let metrics = metrics.borrow_watched();
         metrics.membership_config.voter_ids().collect()
     }
 
     /// Returns the log index of this node's membership config, or 0 if it has none.
     fn membership_index(&self) -> u64 {
         let metrics = self.raft.metrics();
-        let metrics = metrics.borrow();
+        let metrics = metrics.borrow_watched();
         metrics.membership_config.log_id().map_or(0, |id| id.index)
     }
 
@@ -143,40 +146,37 @@ impl RaftCalls {
             && holds_lease(metadata.since_quorum_ack(), metadata.election_max())
     }
 
-    /// Returns a vote rejection if a leader other than `candidate` is active. openraft alone would
-    /// grant the vote: its own lease is configured to be minimal (`handle.rs`), and on the leader
-    /// itself no incoming leader messages renew that lease.
-    fn refuse_while_led(&self, candidate: BrokerId) -> Option<VoteResponse<u64>> {
+    /// Returns a vote rejection if a leader other than `candidate` is active.
+    fn refuse_while_led(&self, candidate: BrokerId) -> Option<VoteResponse<TypeConfig>> {
         if !self.has_leader(candidate) {
             return None;
         }
-        let vote = self.raft.metrics().borrow().vote;
-        let last = self.raft.data_metrics().borrow().last_log;
+        let vote = self.raft.metrics().borrow_watched().vote;
+        let last = self.raft.data_metrics().borrow_watched().last_log;
         Some(VoteResponse::new(vote, last, false))
     }
 
     /// Returns the broker that this node's Raft state names as the current leader.
     fn followed(&self) -> Option<BrokerId> {
         let metrics = self.raft.metrics();
-        let leader = metrics.borrow().current_leader;
+        let leader = metrics.borrow_watched().current_leader;
         RaftNodeId(leader?).broker()
     }
 
     /// True if this node knows of an active leader other than `candidate`. If `candidate` is the
     /// known leader, it no longer leads, or it would not be campaigning.
     fn has_leader(&self, candidate: BrokerId) -> bool {
-        if self.raft.metrics().borrow().state == ServerState::Leader {
+        if self.raft.metrics().borrow_watched().state == ServerState::Leader {
             return self.holds_lease();
         }
-        let (contact, lease) = (&self.contact, self.metadata.election_max());
-        let since = contact.since_leader();
-        // Treat a dead leader as gone only after openraft's own lease has expired too. Otherwise
-        // this node would grant the pre-vote and openraft would then reject the real vote, which
-        // costs a whole election timeout.
-        let is_shunned = self.followed().is_some_and(|leader| contact.shuns(leader));
-        let is_gone = (is_shunned || contact.leader_refuses())
-            && since > Some(openraft_lease(self.metadata.heartbeat()));
-        self.followed().is_some_and(|leader| leader != candidate) && is_leader_active(since, is_gone, lease)
+        let (since, lease) = (self.contact.since_leader(), self.metadata.election_max());
+        self.followed().is_some_and(|leader| leader != candidate)
+            && is_leader_active(since, self.is_leader_gone(), lease)
+    }
+
+    /// True if the leader is known to be dead or sick, so that its lease does not count.
+    fn is_leader_gone(&self) -> bool {
+        self.contact.leader_refuses() || self.followed().is_some_and(|leader| self.contact.shuns(leader))
     }
 
     /// Dials the leader if its heartbeat is late, so that a dead leader is not considered active.
@@ -196,7 +196,7 @@ impl RaftCalls {
 
     fn is_indispensable(&self, broker: BrokerId) -> bool {
         let metrics = self.raft.metrics();
-        let metrics = metrics.borrow();
+        let metrics = metrics.borrow_watched();
         let sets = metrics.membership_config.membership().get_joint_config().iter();
         let brokers = sets.map(|set| set.iter().map(|node| RaftNodeId(*node).broker()).collect());
         let voters: Vec<Vec<_>> = brokers.collect();
@@ -213,7 +213,7 @@ impl RaftCalls {
         let hands_over = membership::hands_over_to(&self.raft, self.node, last).await;
         PreVote::by(VoterView {
             has_leader: self.has_leader(broker),
-            is_log_current: hands_over || last >= self.raft.data_metrics().borrow().last_log,
+            is_log_current: hands_over || last >= self.raft.data_metrics().borrow_watched().last_log,
             is_reached: dial == Dial::Connected,
             is_indispensable: self.is_indispensable(broker),
         })
@@ -224,7 +224,7 @@ impl RaftCalls {
     async fn unreached(&self, node: u64, broker: BrokerId) -> String {
         let waits = {
             let metrics = self.raft.metrics();
-            let metrics = metrics.borrow();
+            let metrics = metrics.borrow_watched();
             let replicated = metrics.replication.as_ref();
             replicated
                 .and_then(|known| known.get(&node))
@@ -238,7 +238,7 @@ impl RaftCalls {
     }
 
     fn leader(&self) -> u32 {
-        let leader = self.raft.metrics().borrow().current_leader;
+        let leader = self.raft.metrics().borrow_watched().current_leader;
         leader
             .and_then(|node| RaftNodeId(node).broker())
             .map_or(0, BrokerId::get)
@@ -257,7 +257,7 @@ impl raft_server::Raft for RaftCalls {
             .map_err(|error| stopped(&error))?;
         let cluster_id = self.metadata.peers().cluster_id();
         // The borrow must end here. A second one beside it deadlocks with a waiting writer.
-        let term = self.raft.metrics().borrow().current_term;
+        let term = self.raft.metrics().borrow_watched().current_term;
         Ok(Response::new(pb::HelloResponse {
             node_id: self.node.0,
             pristine: !initialized,
@@ -328,10 +328,10 @@ impl raft_server::Raft for RaftCalls {
             .append_entries(request)
             .await
             .map_err(|error| stopped(&error))?;
-        if !matches!(answer, openraft::raft::AppendEntriesResponse::HigherVote(_)) {
+        if !matches!(answer, Err(AppendError::HigherVote(_))) {
             self.contact.note_leader();
         }
-        Ok(Response::new(rpc::appended_to(answer)))
+        Ok(Response::new(rpc::appended_to(&answer)))
     }
 
     async fn ping(&self, request: Request<pb::PingRequest>) -> Result<Response<pb::PingResponse>, Status> {
@@ -362,6 +362,10 @@ impl raft_server::Raft for RaftCalls {
         self.check_target(message.to_node)?;
         let mut request = rpc::vote_request_from(&message).map_err(undecodable)?;
         check_caller(from, &request.vote)?;
+        // openraft waives the lease of the vote that a request names.
+        let present = self.raft.metrics().borrow_watched().vote;
+        let is_over = self.is_leader_gone() || self.metadata.leadership().is_resigning();
+        request.leadership_transfer_from = is_over.then_some(present);
         if let Some(refusal) = self.refuse_while_led(from) {
             return Ok(Response::new(rpc::voted_to(&refusal)));
         }
@@ -369,7 +373,7 @@ impl raft_server::Raft for RaftCalls {
             // openraft compares the logs itself.
             request.last_log_id = request
                 .last_log_id
-                .max(self.raft.data_metrics().borrow().last_log);
+                .max(self.raft.data_metrics().borrow_watched().last_log);
         }
         let _ballot = self.contact.ballot.lock().await;
         let begun = tokio::time::Instant::now();
@@ -389,17 +393,32 @@ impl raft_server::Raft for RaftCalls {
         let from = PeerRequest::of(&request)?.from;
         let message = request.into_inner();
         self.check_target(message.to_node)?;
-        let request = rpc::segment_from(message).map_err(undecodable)?;
-        check_caller(from, &request.vote)?;
-        self.contact.note_leader();
-        let (vote, mismatch) = match self.raft.install_snapshot(request).await {
-            Ok(answer) => (Some(raft::vote_to(&answer.vote)), None),
-            Err(RaftError::APIError(InstallSnapshotError::SnapshotMismatch(mismatch))) => {
-                (None, Some(rpc::mismatch_to(mismatch)))
+        let vote = raft::required_vote(message.vote.as_ref()).map_err(undecodable)?;
+        check_caller(from, &vote)?;
+        let mut own = self.raft.metrics().borrow_watched().vote;
+        if vote >= own {
+            self.contact.note_leader();
+            let arrived = self.arrival.lock().add(message);
+            match arrived {
+                Ok(None) => {}
+                Ok(Some(snapshot)) => {
+                    let installed = self.raft.install_full_snapshot(vote, snapshot).await;
+                    own = installed.map_err(|error| stopped(&error))?.vote;
+                }
+                Err(Mismatch) => {
+                    let mismatch = Some(pb::SnapshotMismatch {});
+                    return Ok(Response::new(pb::InstallSnapshotResponse {
+                        vote: None,
+                        mismatch,
+                    }));
+                }
             }
-            Err(RaftError::Fatal(error)) => return Err(stopped(&error)),
-        };
-        Ok(Response::new(pb::InstallSnapshotResponse { vote, mismatch }))
+        }
+        let vote = Some(raft::vote_to(&own));
+        Ok(Response::new(pb::InstallSnapshotResponse {
+            vote,
+            mismatch: None,
+        }))
     }
 }
 

@@ -1,28 +1,28 @@
 //! Stepping down as metadata leader.
 //!
-//! openraft cannot transfer leadership, and an isolated openraft leader leads forever. But a leader
-//! that votes in a later term stops leading, and voting is always safe. So the leader votes for a
-//! nonexistent node in the next term. Every real candidate of that term has a greater node id,
-//! which openraft ranks higher, so this vote blocks no election. The other voters start an election
-//! once the leader's lease has expired.
+//! An isolated openraft leader leads forever, and can transfer its leadership to no node. But a
+//! leader that votes in a later term stops leading, and voting is always safe. So the leader votes
+//! for a nonexistent node in the next term. Every real candidate of that term has a greater node
+//! id, which openraft ranks higher, so this vote blocks no election. The other voters start an
+//! election once the leader's lease has expired.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use openraft::ServerState;
+use openraft::async_runtime::WatchReceiver;
 use openraft::raft::VoteRequest;
-use openraft::{CommittedLeaderId, ServerState};
 use parking_lot::Mutex;
 use tidelog_cluster::voting::ELECTIONS_ASIDE;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::raft_types::{LogId, Raft, Vote};
+use crate::raft_types::{Raft, Vote, log_id};
 
 /// A node id that belongs to no broker, since broker ids begin at 1.
 const NO_NODE: u64 = 0;
-/// Delay before the vote that makes the leader step down is retried. A newly elected leader rejects
-/// vote requests until its lease expires.
+/// Delay before a leader checks that it has stepped down.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Tracks whether this node is stepping down, and whether it may campaign.
@@ -89,7 +89,7 @@ pub(crate) async fn run(leadership: Arc<Leadership>, raft: Raft, stop: Cancellat
 }
 
 async fn step_down(raft: &Raft) {
-    while raft.metrics().borrow().state == ServerState::Leader {
+    while raft.metrics().borrow_watched().state == ServerState::Leader {
         if !vote_for_no_node(raft, |last| last + 1).await {
             return;
         }
@@ -100,11 +100,16 @@ async fn step_down(raft: &Raft) {
 /// Makes this node vote for a nonexistent node in a later term. Returns `false` if Raft has
 /// stopped.
 pub(crate) async fn vote_for_no_node(raft: &Raft, later: impl FnOnce(u64) -> u64) -> bool {
-    let next = later(raft.metrics().borrow().current_term);
+    let Ok(vote) = raft.with_raft_state(|state| *state.vote_ref()).await else {
+        return false;
+    };
+    let next = later(vote.leader_id.term);
     // Claim the highest possible log id, because the vote is granted only if the candidate's log is
     // at least as up to date as this node's.
-    let last = LogId::new(CommittedLeaderId::new(next, NO_NODE), u64::MAX);
-    let request = VoteRequest::new(Vote::new(next, NO_NODE), Some(last));
+    let last = log_id(next, NO_NODE, u64::MAX);
+    let mut request = VoteRequest::new(Vote::new(next, NO_NODE), Some(last));
+    // Naming the present vote ends its lease.
+    request.leadership_transfer_from = Some(vote);
     let voted = raft.vote(request).await;
     if let Err(error) = &voted {
         tracing::debug!(%error, "the metadata service has stopped");

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
+use openraft::async_runtime::WatchReceiver;
 use tempfile::TempDir;
 use tidelog_cluster::command::{CreateTopic, RegisterBroker};
 use tidelog_cluster::{Command, CommandOutput, FeatureLevel, Outcome};
@@ -168,7 +169,7 @@ impl Group {
     /// Describes each running node on a line of its own.
     fn states(&self) -> String {
         let state = |Node { metadata, .. }: &Node| {
-            let raft = metadata.raft().metrics().borrow().to_string();
+            let raft = metadata.raft().metrics().borrow_watched().to_string();
             format!("\n{:?}, {:?}, {raft}", metadata.formation(), metadata.failure())
         };
         self.nodes.values().map(state).collect::<Vec<_>>().concat()
@@ -294,7 +295,7 @@ async fn old_leader_rejoins_via_snapshot_after_failover() {
         group.register(survivor, broker).await;
     }
     let mut metrics = group.node(next).raft().metrics();
-    let purged = metrics.wait_for(|metrics| metrics.purged.is_some_and(|id| id.index > left_at.0));
+    let purged = metrics.wait_until(|metrics| metrics.purged.is_some_and(|id| id.index > left_at.0));
     tokio::time::timeout(DEADLINE, purged)
         .await
         .expect("the log is purged behind a snapshot")
@@ -305,7 +306,7 @@ async fn old_leader_rejoins_via_snapshot_after_failover() {
     group.agrees(leader, survivor).await;
     assert_eq!(group.node(leader).image().brokers.len(), 61, "M27");
     assert_eq!(group.node(leader).image().cluster_id, Some(cluster_id));
-    let snapshot = group.node(leader).raft().metrics().borrow().snapshot;
+    let snapshot = group.node(leader).raft().metrics().borrow_watched().snapshot;
     assert!(
         snapshot.is_some_and(|id| id.index > left_at.0),
         "it was sent a snapshot"
@@ -447,7 +448,7 @@ async fn learner_on_new_directory_replaces_old_node() {
     let wait = async {
         let mut metrics = group.node(2).raft().metrics();
         metrics
-            .wait_for(|metrics| {
+            .wait_until(|metrics| {
                 let nodes = metrics.membership_config.nodes();
                 nodes.map(|(node, _)| *node).collect::<Vec<_>>() == expected
             })
@@ -482,7 +483,14 @@ async fn oversized_command_is_refused_before_append() {
             creator: None,
         })
     };
-    let last = |broker| group.node(broker).raft().metrics().borrow().last_log_index;
+    let last = |broker| {
+        group
+            .node(broker)
+            .raft()
+            .metrics()
+            .borrow_watched()
+            .last_log_index
+    };
     let before = last(1);
     // Check three cases: proposed on the leader, refused by the forwarding broker itself, and
     // refused by the leader after forwarding.

@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use openraft::{BasicNode, ChangeMembers, RaftMetrics, ServerState};
+use openraft::async_runtime::WatchReceiver;
+use openraft::{BasicNode, ChangeMembers, ServerState};
 use tidelog_cluster::ClusterImage;
 use tidelog_cluster::voters::{self, Members};
 use tidelog_types::BrokerId;
@@ -14,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::node_id::RaftNodeId;
 use crate::peer::PeerPool;
-use crate::raft_types::{Raft, stop_reason};
+use crate::raft_types::{Metrics, Raft, stop_reason};
 use crate::step_down::Leadership;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
@@ -35,7 +36,7 @@ pub(crate) struct VoterChanges {
 
 /// The leader's knowledge at one moment.
 struct View<'a> {
-    metrics: RaftMetrics<u64, BasicNode>,
+    metrics: Metrics,
     image: Arc<ClusterImage>,
     changes: &'a VoterChanges,
 }
@@ -45,7 +46,7 @@ impl VoterChanges {
         let following = async {
             let mut server = self.raft.server_metrics();
             while server
-                .wait_for(|server| server.state == ServerState::Leader)
+                .wait_until(|server| server.state == ServerState::Leader)
                 .await
                 .is_ok()
             {
@@ -59,7 +60,7 @@ impl VoterChanges {
     async fn step(&self) {
         let _changing = self.changing.lock().await;
         let view = View {
-            metrics: self.raft.metrics().borrow().clone(),
+            metrics: self.raft.metrics().borrow_watched().clone(),
             image: Arc::clone(&self.images.borrow()),
             changes: self,
         };
@@ -119,7 +120,7 @@ impl View<'_> {
             let removed = broker.and_then(|broker| self.image.removed_brokers.get_key_value(&broker));
             removed.is_some_and(|(broker, directory)| RaftNodeId::new(*broker, *directory).0 == *node)
         };
-        let nodes: BTreeSet<_> = membership.learner_ids().filter(is_removed).collect();
+        let nodes: BTreeSet<_> = membership.non_write_voter_ids().filter(is_removed).collect();
         (!nodes.is_empty()).then_some(nodes)
     }
 }

@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use openraft::{BasicNode, CommittedLeaderId, EntryPayload};
+use openraft::{BasicNode, EntryPayload};
 use tidelog_proto::storage::v1 as pb;
 use tidelog_proto::storage::v1::raft_entry::{Blank, Payload};
 
 use super::DecodeError;
-use crate::raft_types::{EncodedCommand, Entry, LogId, Membership, StoredMembership, Vote};
+use crate::raft_types::{EncodedCommand, Entry, LogId, Membership, StoredMembership, Vote, log_id};
 
 pub(crate) fn log_id_to(id: &LogId) -> pb::RaftLogId {
     pb::RaftLogId {
@@ -18,7 +18,7 @@ pub(crate) fn log_id_to(id: &LogId) -> pb::RaftLogId {
 }
 
 pub(crate) fn log_id_from(id: &pb::RaftLogId) -> LogId {
-    LogId::new(CommittedLeaderId::new(id.term, id.node_id), id.index)
+    log_id(id.term, id.node_id, id.index)
 }
 
 pub(crate) fn vote_to(vote: &Vote) -> pb::RaftVote {
@@ -90,12 +90,15 @@ pub(crate) fn membership_from(membership: pb::RaftMembership) -> Membership {
         .into_iter()
         .map(|voters| voters.node_ids.into_iter().collect())
         .collect();
-    let nodes: BTreeMap<u64, BasicNode> = membership
+    let mut nodes: BTreeMap<u64, BasicNode> = membership
         .nodes
         .into_iter()
         .map(|node| (node.node_id, BasicNode::new(node.address)))
         .collect();
-    Membership::new(voters, nodes)
+    for voter in voters.iter().flatten() {
+        nodes.entry(*voter).or_default();
+    }
+    Membership::new(voters, nodes).expect("every voter has a node")
 }
 
 pub(crate) fn applied_to(last_applied: Option<&LogId>, membership: &StoredMembership) -> pb::AppliedState {

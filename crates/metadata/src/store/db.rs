@@ -15,7 +15,10 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use rocksdb::{BoundColumnFamily, ColumnFamilyDescriptor, DB, Options, WriteBatch, WriteOptions};
+use rocksdb::{
+    BottommostLevelCompaction, BoundColumnFamily, ColumnFamilyDescriptor, CompactOptions, DB, Options,
+    WriteBatch, WriteOptions,
+};
 use thiserror::Error;
 use tidelog_storage::rocks::{BackgroundWatch, DiskWaits, SyncMark, open_unchanged, safe_options};
 use tidelog_types::crash::point;
@@ -150,6 +153,12 @@ pub enum DbError {
     Snapshot(String),
 }
 
+impl From<DbError> for std::io::Error {
+    fn from(error: DbError) -> Self {
+        Self::other(error.to_string())
+    }
+}
+
 impl DbError {
     /// True if the error will recur on every start, until the data directory is repaired or a
     /// different Tidelog version is run.
@@ -244,6 +253,16 @@ impl Db {
         self.rocks
             .cf_handle(name)
             .expect("both column families are created when the database is opened")
+    }
+
+    /// Rewrites the files, so that deleted values leave the disk. Blocks.
+    pub(crate) fn compact(&self) {
+        let mut options = CompactOptions::default();
+        options.set_bottommost_level_compaction(BottommostLevelCompaction::Force);
+        for name in [RAFT, STATE] {
+            let (family, all) = (self.family(name), None::<&[u8]>);
+            self.rocks.compact_range_cf_opt(&family, all, all, &options);
+        }
     }
 
     /// Writes a batch after all earlier queued writes. Returns when the batch is readable or, if

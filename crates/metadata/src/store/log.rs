@@ -1,13 +1,15 @@
 //! Storage for Raft's log, its vote, and the committed and purged log ids.
 
 use std::fmt::Debug;
+use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use openraft::storage::{LogFlushed, LogState, RaftLogStorage};
-use openraft::{AnyError, ErrorSubject, ErrorVerb, OptionalSend, RaftLogReader, StorageIOError};
+use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
+use openraft::{OptionalSend, RaftLogReader};
 use rocksdb::{Direction, IteratorMode, WriteBatch};
 use tidelog_types::crash::point;
 use tidelog_types::mutant::{self, Mutant};
@@ -18,11 +20,9 @@ use super::keys::{RAFT, RaftKey};
 use super::snapshot::{Durable, SnapshotFile};
 use crate::codec::raft::{entry_from, entry_to, log_id_from, log_id_to, vote_from, vote_to};
 use crate::codec::{DecodeError, Value, decode, encode};
-use crate::raft_types::{Entry, LogId, StorageError, TypeConfig, Vote};
+use crate::network::MAX_MESSAGE_BYTES;
+use crate::raft_types::{Entry, LogId, TypeConfig, Vote};
 
-/// Maximum size of the entries that replication reads at a time, in bytes. At least one entry is
-/// always read.
-const MAX_READ_BYTES: usize = 4 * 1024 * 1024;
 /// Maximum time that a log purge waits for the snapshot that covers the purged entries. This is far
 /// longer than it takes to write the largest image.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_mins(1);
@@ -34,6 +34,8 @@ pub(crate) struct LogStore {
     db: Arc<Db>,
     /// The part of the log that a durable snapshot covers.
     snapshot: watch::Receiver<Durable>,
+    /// True once a vote was saved since the start.
+    has_voted: Arc<AtomicBool>,
 }
 
 impl LogStore {
@@ -41,6 +43,7 @@ impl LogStore {
         Self {
             db,
             snapshot: snapshots.durable(),
+            has_voted: Arc::default(),
         }
     }
 
@@ -82,8 +85,8 @@ impl LogStore {
 
     /// Checks that the log has no gap after its purged prefix, and that it contains every committed
     /// entry beyond `applied`. openraft would notice a gap only when it replicates or applies those
-    /// entries.
-    pub(super) fn check_gaps(&self, path: &Path, applied: Option<u64>) -> Result<(), DbError> {
+    /// entries. Returns the log's size in bytes.
+    pub(super) fn check_gaps(&self, path: &Path, applied: Option<u64>) -> Result<usize, DbError> {
         let missing = |from: u64, before: u64| DbError::Gap {
             path: path.to_owned(),
             from,
@@ -91,10 +94,11 @@ impl LogStore {
         };
         let purged = self.get_log_id(RaftKey::Purged)?.map(|id| id.index);
         let mut next = purged.map_or(0, |index| index + 1);
-        let start = RaftKey::Log(0).bytes();
+        let (start, mut bytes) = (RaftKey::Log(0).bytes(), 0);
         let from = IteratorMode::From(&start, Direction::Forward);
         for item in self.db.rocks().iterator_cf(&self.db.family(RAFT), from) {
-            let (key, _) = item?;
+            let (key, value) = item?;
+            bytes += value.len();
             let index = RaftKey::log_index(&key).ok_or(DecodeError::Field("log key"))?;
             if index != next {
                 return Err(missing(next, index));
@@ -104,7 +108,7 @@ impl LogStore {
         let committed = self.get_log_id(RaftKey::Committed)?.map(|id| id.index);
         match committed {
             Some(index) if index >= next && committed > applied => Err(missing(next, index + 1)),
-            _ => Ok(()),
+            _ => Ok(bytes),
         }
     }
 
@@ -186,33 +190,11 @@ fn decode_entry(bytes: &[u8]) -> Result<Entry, DecodeError> {
     }
 }
 
-/// Clears the committed flag of a vote read at startup. The node remembers whom it voted for, but
-/// not that the candidate won. There are two reasons:
-///
-/// - With a committed vote for itself on disk, openraft resumes leading in the same term without an
-///   election. But the disk may have been rolled back and lack entries that other nodes hold. Two
-///   different entries would then share a log id.
-/// - With a committed vote for another node, openraft would wait for that leader, even though no
-///   message from it has arrived since the restart.
-fn uncommitted(vote: Vote) -> Vote {
-    if mutant::is_on(Mutant::LeadOnAfterRestart) {
-        return vote;
-    }
-    Vote {
-        committed: false,
-        ..vote
-    }
-}
-
-fn failed(subject: ErrorSubject<u64>, verb: ErrorVerb, error: &DbError) -> StorageError {
-    StorageIOError::new(subject, verb, AnyError::error(error)).into()
-}
-
 impl RaftLogReader<TypeConfig> for LogStore {
     async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: RB,
-    ) -> Result<Vec<Entry>, StorageError> {
+    ) -> io::Result<Vec<Entry>> {
         let first = match range.start_bound() {
             Bound::Included(first) => *first,
             Bound::Excluded(before) => before + 1,
@@ -223,116 +205,91 @@ impl RaftLogReader<TypeConfig> for LogStore {
             Bound::Excluded(end) => *end,
             Bound::Unbounded => u64::MAX,
         };
-        self.read(first, end, usize::MAX)
-            .map_err(|error| failed(ErrorSubject::Logs, ErrorVerb::Read, &error))
+        Ok(self.read(first, end, usize::MAX)?)
     }
 
-    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, StorageError> {
-        self.read(start, end, MAX_READ_BYTES)
-            .map_err(|error| failed(ErrorSubject::Logs, ErrorVerb::Read, &error))
+    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
+        Ok(self.read(start, end, MAX_MESSAGE_BYTES)?)
+    }
+
+    /// After a start, the node remembers whom it voted for, but not that the candidate won.
+    /// Otherwise openraft would keep that leader's lease, although no message from it has arrived.
+    async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
+        match self.get(RaftKey::Vote)? {
+            None => Ok(None),
+            Some(Value::Vote(mut vote)) => {
+                vote.committed &= self.has_voted.load(Ordering::Relaxed);
+                Ok(Some(vote_from(&vote)))
+            }
+            Some(_) => Err(DbError::from(DecodeError::Field("vote")).into()),
+        }
     }
 }
 
 impl RaftLogStorage<TypeConfig> for LogStore {
     type LogReader = Self;
 
-    async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, StorageError> {
-        let state = || {
-            let last_purged_log_id = self.get_log_id(RaftKey::Purged)?;
-            Ok(LogState {
-                last_purged_log_id,
-                last_log_id: self.last_log_id()?.or(last_purged_log_id),
-            })
-        };
-        state().map_err(|error| failed(ErrorSubject::Logs, ErrorVerb::Read, &error))
+    async fn get_log_state(&mut self) -> io::Result<LogState<TypeConfig>> {
+        let last_purged_log_id = self.get_log_id(RaftKey::Purged)?;
+        Ok(LogState {
+            last_purged_log_id,
+            last_log_id: self.last_log_id()?.or(last_purged_log_id),
+        })
     }
 
     async fn get_log_reader(&mut self) -> Self {
         self.clone()
     }
 
-    async fn save_vote(&mut self, vote: &Vote) -> Result<(), StorageError> {
+    async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         let sync = !mutant::is_on(Mutant::AnswerVoteBeforeSync);
-        self.put(RaftKey::Vote, Value::Vote(vote_to(vote)), sync)
-            .await
-            .map_err(|error| failed(ErrorSubject::Vote, ErrorVerb::Write, &error))?;
+        self.put(RaftKey::Vote, Value::Vote(vote_to(vote)), sync).await?;
+        self.has_voted.store(true, Ordering::Relaxed);
         point("crash:metadata/vote/saved");
         Ok(())
     }
 
-    async fn read_vote(&mut self) -> Result<Option<Vote>, StorageError> {
-        match self.get(RaftKey::Vote) {
-            Ok(None) => Ok(None),
-            Ok(Some(Value::Vote(vote))) => Ok(Some(uncommitted(vote_from(&vote)))),
-            Ok(Some(_)) => Err(failed(
-                ErrorSubject::Vote,
-                ErrorVerb::Read,
-                &DecodeError::Field("vote").into(),
-            )),
-            Err(error) => Err(failed(ErrorSubject::Vote, ErrorVerb::Read, &error)),
-        }
-    }
-
-    async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), StorageError> {
+    async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         // This write is not synced. If a crash leaves an older committed log id, the node only
         // applies fewer entries until the leader sends its commit index.
         let Some(id) = committed else { return Ok(()) };
         self.put(RaftKey::Committed, Value::LogId(log_id_to(&id)), false)
-            .await
-            .map_err(|error| failed(ErrorSubject::Store, ErrorVerb::Write, &error))?;
+            .await?;
         point("crash:metadata/committed/saved");
         Ok(())
     }
 
-    async fn read_committed(&mut self) -> Result<Option<LogId>, StorageError> {
-        self.get_log_id(RaftKey::Committed)
-            .map_err(|error| failed(ErrorSubject::Store, ErrorVerb::Read, &error))
+    async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
+        Ok(self.get_log_id(RaftKey::Committed)?)
     }
 
-    async fn append<I>(&mut self, entries: I, callback: LogFlushed<TypeConfig>) -> Result<(), StorageError>
+    async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig>) -> io::Result<()>
     where
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let batch = {
-            let family = self.db.family(RAFT);
-            let mut batch = WriteBatch::default();
-            for entry in entries {
-                let key = RaftKey::Log(entry.log_id.index).bytes();
-                batch.put_cf(&family, key, encode(Value::Entry(entry_to(entry))));
-            }
-            batch
-        };
-        match self.db.write(batch, true).await {
-            Ok(()) => {
-                point("crash:metadata/log/appended");
-                callback.log_io_completed(Ok(()));
-                Ok(())
-            }
-            Err(error) => {
-                callback.log_io_completed(Err(std::io::Error::other(error.to_string())));
-                Err(failed(ErrorSubject::Logs, ErrorVerb::Write, &error))
-            }
+        let mut batch = WriteBatch::default();
+        for entry in entries {
+            let key = RaftKey::Log(entry.log_id.index).bytes();
+            batch.put_cf(&self.db.family(RAFT), key, encode(Value::Entry(entry_to(entry))));
         }
+        self.db.write(batch, true).await?;
+        point("crash:metadata/log/appended");
+        callback.io_completed(Ok(()));
+        Ok(())
     }
 
-    async fn truncate(&mut self, log_id: LogId) -> Result<(), StorageError> {
+    async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
         let mut batch = WriteBatch::default();
-        let from = RaftKey::Log(log_id.index).bytes();
+        let from = RaftKey::Log(last.map_or(0, |id| id.index + 1)).bytes();
         batch.delete_range_cf(&self.db.family(RAFT), from, RaftKey::after_log());
-        self.db
-            .write(batch, true)
-            .await
-            .map_err(|error| failed(ErrorSubject::Log(log_id), ErrorVerb::Delete, &error))?;
+        self.db.write(batch, true).await?;
         point("crash:metadata/log/truncated");
         Ok(())
     }
 
-    async fn purge(&mut self, log_id: LogId) -> Result<(), StorageError> {
-        let failed = |error: &DbError| failed(ErrorSubject::Log(log_id), ErrorVerb::Delete, error);
-        self.wait_for_snapshot(log_id.index)
-            .await
-            .map_err(|error| failed(&error))?;
+    async fn purge(&mut self, log_id: LogId) -> io::Result<()> {
+        self.wait_for_snapshot(log_id.index).await?;
         let mut batch = WriteBatch::default();
         {
             let family = self.db.family(RAFT);
@@ -347,7 +304,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
                 RaftKey::Log(log_id.index + 1).bytes(),
             );
         }
-        self.db.write(batch, true).await.map_err(|error| failed(&error))?;
+        self.db.write(batch, true).await?;
         point("crash:metadata/log/purged");
         Ok(())
     }

@@ -14,7 +14,7 @@ pub(crate) mod state;
 mod tests;
 
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 pub use db::DbError;
 pub(crate) use identity::Owner;
@@ -33,6 +33,7 @@ const SNAPSHOTS: &str = "snapshots";
 pub(crate) struct Stores {
     /// Cancelled when the database has closed.
     pub(crate) closed: CancellationToken,
+    pub(crate) db: Weak<Db>,
     pub(crate) log: LogStore,
     pub(crate) agreement: Agreement,
     pub(crate) state: StateMachine,
@@ -56,9 +57,10 @@ pub(crate) async fn open(path: &Path, owner: &Owner) -> Result<Stores, DbError> 
     let mut state = StateMachine::open(Arc::clone(&db), Arc::clone(&snapshots))?;
     state.recover().await?;
     let log = LogStore::new(Arc::clone(&db), &snapshots);
-    log.check_gaps(path, state.last_applied())?;
+    state.count_log(log.check_gaps(path, state.last_applied())?);
     Ok(Stores {
         agreement: Agreement::new(&db, state.published().applied.subscribe()),
+        db: Arc::downgrade(&db),
         log,
         state,
         waits,

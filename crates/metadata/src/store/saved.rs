@@ -8,7 +8,7 @@ use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::sync::Arc;
 
-use openraft::{BasicNode, CommittedLeaderId};
+use openraft::BasicNode;
 use rocksdb::{DB, WriteBatch};
 use tidelog_cluster::{Change, ClusterImage, MetadataIndex, archives};
 use tidelog_storage::rocks::{DirectoryMeta, create_dir_durably, open_unchanged, with_frozen};
@@ -24,7 +24,7 @@ use super::{SNAPSHOTS, log};
 use crate::codec::raft::{log_id_to, vote_to};
 use crate::codec::{Value, encode};
 use crate::node_id::RaftNodeId;
-use crate::raft_types::{LogId, Membership, StoredMembership, Vote};
+use crate::raft_types::{StoredMembership, Vote, log_id};
 
 /// Name of the file with the saved metadata, in a data directory.
 pub const SAVED_FILE: &str = "metadata.snapshot";
@@ -78,7 +78,7 @@ impl SavedMetadata {
 
     /// Decodes the result of [`Self::to_bytes`].
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, DbError> {
-        Ok(Self(SnapshotState::from_bytes(bytes)?.1))
+        Ok(Self(SnapshotState::from_bytes(bytes)?))
     }
 
     /// Returns the content of [`SAVED_FILE`].
@@ -131,12 +131,12 @@ impl SavedMetadata {
     ) -> Result<(), DbError> {
         let node = RaftNodeId::new(owner.broker, owner.directory).0;
         let term = self.0.last_applied.map_or(0, |id| id.leader_id.term) + 1;
-        let id = LogId::new(CommittedLeaderId::new(term, node), image.index.0);
+        let id = log_id(term, node, image.index.0);
         let address = image.broker(owner.broker).map(|known| known.peer_address.clone());
         let nodes = BTreeMap::from([(node, BasicNode::new(address.unwrap_or_default()))]);
         let state = SnapshotState {
             last_applied: Some(id),
-            membership: StoredMembership::new(Some(id), Membership::new(vec![[node].into()], nodes)),
+            membership: StoredMembership::new(Some(id), nodes.into()),
             image: Arc::new(image),
         };
         let (db, snapshots) = start_over(data_dir, owner, &state).await?;
@@ -172,7 +172,7 @@ fn failed(what: &'static str) -> impl Fn(io::Error) -> DbError {
 
 fn read_snapshot(path: &Path) -> Result<Option<SnapshotState>, DbError> {
     match std::fs::read(path) {
-        Ok(bytes) => Ok(Some(SnapshotState::from_bytes(&bytes)?.1)),
+        Ok(bytes) => Ok(Some(SnapshotState::from_bytes(&bytes)?)),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         Err(error) => Err(failed("reading the snapshot")(error)),
     }

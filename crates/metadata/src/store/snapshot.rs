@@ -40,19 +40,18 @@ impl SnapshotState {
     /// First bytes of every snapshot.
     pub(crate) const MAGIC: &[u8; 8] = b"TDLGMET1";
 
-    /// Returns the snapshot id for this state.
-    pub(crate) fn id(&self) -> String {
+    /// Returns the name that the header gives to this state.
+    fn id(&self) -> String {
         self.last_applied.as_ref().map_or_else(
             || "empty".to_owned(),
             |id| format!("{}-{:x}-{}", id.leader_id.term, id.leader_id.node_id, id.index),
         )
     }
 
-    pub(crate) fn meta(&self, snapshot_id: String) -> SnapshotMeta {
+    pub(crate) fn meta(&self) -> SnapshotMeta {
         SnapshotMeta {
             last_log_id: self.last_applied,
             last_membership: self.membership.clone(),
-            snapshot_id,
         }
     }
 
@@ -84,7 +83,6 @@ impl SnapshotState {
         Ok(SnapshotMeta {
             last_log_id,
             last_membership,
-            snapshot_id: header.snapshot_id,
         })
     }
 
@@ -105,8 +103,8 @@ impl SnapshotState {
         Ok((header, rest))
     }
 
-    /// Decodes a snapshot into its id and its state.
-    pub(crate) fn from_bytes(bytes: &[u8]) -> Result<(String, Self), DbError> {
+    /// Decodes a snapshot.
+    pub(crate) fn from_bytes(bytes: &[u8]) -> Result<Self, DbError> {
         let (header, mut rest) = Self::split(bytes)?;
         let (last_applied, membership) = applied_from(header.applied.unwrap_or_default());
         let mut changes = Vec::<Change>::new();
@@ -125,14 +123,11 @@ impl SnapshotState {
         record::check(&changes)?;
         let mut image = ClusterImage::default();
         image.replay(MetadataIndex(header.image_index), &changes);
-        Ok((
-            header.snapshot_id,
-            Self {
-                last_applied,
-                membership,
-                image: Arc::new(image),
-            },
-        ))
+        Ok(Self {
+            last_applied,
+            membership,
+            image: Arc::new(image),
+        })
     }
 }
 
@@ -209,6 +204,11 @@ impl SnapshotFile {
         self.folder.join(CURRENT)
     }
 
+    /// Returns the current snapshot's size, or 0 if that is unknown.
+    pub(super) fn size_bytes(&self) -> usize {
+        std::fs::metadata(self.path()).map_or(0, |file| file.len() as usize)
+    }
+
     /// Reads the current snapshot's bytes. Blocking.
     pub(crate) fn read(&self) -> Result<Option<Vec<u8>>, DbError> {
         match std::fs::read(self.path()) {
@@ -269,10 +269,7 @@ mod tests {
             image: Arc::new(ClusterImage::default()),
         };
         let bytes = state.to_bytes();
-        assert_eq!(
-            SnapshotState::from_bytes(&bytes).unwrap(),
-            ("empty".to_owned(), state)
-        );
+        assert_eq!(SnapshotState::from_bytes(&bytes).unwrap(), state);
         for position in 0..bytes.len() {
             let mut bad = bytes.clone();
             bad[position] ^= 1;

@@ -5,14 +5,15 @@
 //! write, so the state on disk always matches a single log index. That write is not synced, because
 //! the log is synced and its entries are applied again after a crash.
 
-use std::io::Cursor;
+use std::io;
 use std::sync::Arc;
 
-use openraft::storage::RaftStateMachine;
-use openraft::{
-    AnyError, EntryPayload, ErrorSubject, ErrorVerb, OptionalSend, RaftSnapshotBuilder, StorageIOError,
-};
+use bytes::Bytes;
+use futures::{Stream, TryStreamExt};
+use openraft::storage::{EntryResponder, RaftStateMachine};
+use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
 use rocksdb::{DB, IteratorMode, WriteBatch};
+use tidelog_cluster::schemas::SchemaChange;
 use tidelog_cluster::{Change, ClusterImage, MetadataIndex, decide};
 use tidelog_types::crash::point;
 use tokio::sync::watch;
@@ -22,9 +23,10 @@ use super::keys::{STATE, StateKey};
 use super::snapshot::{SnapshotFile, SnapshotState};
 use crate::codec::raft::{applied_from, applied_to};
 use crate::codec::{self, DecodeError, Value, command, outcome, record};
-use crate::raft_types::{
-    EncodedOutcome, Entry, LogId, Snapshot, SnapshotMeta, StorageError, StoredMembership, TypeConfig,
-};
+use crate::raft_types::{EncodedOutcome, Entry, LogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig};
+
+/// The log is cut once its commands have this size, unless the snapshot is larger.
+const MAX_LOG_BYTES: usize = 8 * 1024 * 1024;
 
 /// The channels through which readers watch the state machine.
 #[derive(Debug, Clone)]
@@ -37,6 +39,8 @@ pub(crate) struct StateWatch {
     pub(crate) applied: watch::Sender<MetadataIndex>,
     /// An index after which the security metadata has not changed.
     pub(crate) security_changed: watch::Sender<MetadataIndex>,
+    /// The index up to which the log is to be cut.
+    pub(crate) cut: watch::Sender<MetadataIndex>,
 }
 
 /// The state machine. Owned by Raft.
@@ -45,6 +49,8 @@ pub(crate) struct StateMachine {
     snapshots: Arc<SnapshotFile>,
     state: SnapshotState,
     published: StateWatch,
+    /// Size of the commands since the last cut.
+    log_bytes: usize,
 }
 
 impl StateMachine {
@@ -55,12 +61,14 @@ impl StateMachine {
             quiet_images: watch::Sender::new(Arc::clone(&state.image)),
             applied: watch::Sender::new(applied_index(&state)),
             security_changed: watch::Sender::new(applied_index(&state)),
+            cut: watch::Sender::new(MetadataIndex(0)),
         };
         Ok(Self {
             db,
             snapshots,
             state,
             published,
+            log_bytes: 0,
         })
     }
 
@@ -71,6 +79,19 @@ impl StateMachine {
 
     pub(crate) fn published(&self) -> &StateWatch {
         &self.published
+    }
+
+    /// Counts applied commands of this size, and asks for a cut if the log is too large.
+    pub(super) fn count_log(&mut self, bytes: usize) {
+        self.log_bytes += bytes;
+        if self.log_bytes >= MAX_LOG_BYTES && self.log_bytes >= self.snapshots.size_bytes() {
+            self.ask_for_cut();
+        }
+    }
+
+    fn ask_for_cut(&mut self) {
+        self.log_bytes = 0;
+        self.published.cut.send_replace(applied_index(&self.state));
     }
 
     /// Replaces the whole content of the `state` column family with `state`.
@@ -112,7 +133,7 @@ impl StateMachine {
         let last_applied = SnapshotState::meta_of(&bytes)?.last_log_id;
         self.snapshots.found(last_applied.map(|id| id.index));
         if last_applied > self.state.last_applied {
-            let (_, snapshot) = SnapshotState::from_bytes(&bytes)?;
+            let snapshot = SnapshotState::from_bytes(&bytes)?;
             self.replace(&snapshot).await?;
             self.state = snapshot;
             self.publish();
@@ -142,18 +163,22 @@ impl StateMachine {
         self.published.applied.send_replace(applied_index(&self.state));
     }
 
-    async fn apply_all(
+    pub(super) async fn apply_all(
         &mut self,
-        entries: impl Iterator<Item = Entry>,
+        entries: impl IntoIterator<Item = Entry>,
     ) -> Result<Vec<EncodedOutcome>, DbError> {
-        let mut next = self.state.clone();
+        let (mut next, mut bytes, mut removes_schema) = (self.state.clone(), 0, false);
         let (answers, batch) = {
             let mut batch = WriteBatch::default();
             let mut answers = Vec::new();
             for entry in entries {
+                if let EntryPayload::Normal(command) = &entry.payload {
+                    bytes += command.0.len();
+                }
                 let (changes, answer) = advance(&mut next, entry)?;
                 report(&changes, applied_index(&next));
                 for change in &changes {
+                    removes_schema |= matches!(change, Change::Schemas(SchemaChange::Schema(_, None, _)));
                     put_change(&self.db, &mut batch, change);
                 }
                 answers.push(answer);
@@ -165,6 +190,10 @@ impl StateMachine {
         point("crash:metadata/state/applied");
         self.state = next;
         self.publish();
+        self.count_log(bytes);
+        if removes_schema {
+            self.ask_for_cut();
+        }
         Ok(answers)
     }
 }
@@ -286,10 +315,6 @@ pub(super) fn load(db: &DB) -> Result<SnapshotState, DbError> {
     })
 }
 
-fn failed(subject: ErrorSubject<u64>, verb: ErrorVerb, error: &DbError) -> StorageError {
-    StorageIOError::new(subject, verb, AnyError::error(error)).into()
-}
-
 /// Runs `work` on the blocking pool.
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, DbError> + Send + 'static,
@@ -304,19 +329,23 @@ async fn blocking<T: Send + 'static>(
 
 impl RaftStateMachine<TypeConfig> for StateMachine {
     type SnapshotBuilder = SnapshotBuilder;
+    type SnapshotData = Bytes;
 
-    async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), StorageError> {
+    async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
         Ok((self.state.last_applied, self.state.membership.clone()))
     }
 
-    async fn apply<I>(&mut self, entries: I) -> Result<Vec<EncodedOutcome>, StorageError>
+    async fn apply<S>(&mut self, entries: S) -> io::Result<()>
     where
-        I: IntoIterator<Item = Entry> + OptionalSend,
-        I::IntoIter: OptionalSend,
+        S: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + OptionalSend,
     {
-        self.apply_all(entries.into_iter())
-            .await
-            .map_err(|error| failed(ErrorSubject::StateMachine, ErrorVerb::Write, &error))
+        let (entries, responders): (Vec<_>, Vec<_>) = entries.try_collect().await?;
+        for (answer, responder) in self.apply_all(entries).await?.into_iter().zip(responders) {
+            if let Some(responder) = responder {
+                responder.send(answer);
+            }
+        }
+        Ok(())
     }
 
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
@@ -326,40 +355,26 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         }
     }
 
-    async fn begin_receiving_snapshot(&mut self) -> Result<Box<Cursor<Vec<u8>>>, StorageError> {
-        Ok(Box::default())
-    }
-
-    async fn install_snapshot(
-        &mut self,
-        meta: &SnapshotMeta,
-        snapshot: Box<Cursor<Vec<u8>>>,
-    ) -> Result<(), StorageError> {
+    async fn install_snapshot(&mut self, meta: &SnapshotMeta, bytes: Bytes) -> io::Result<()> {
         let snapshots = Arc::clone(&self.snapshots);
         let last_applied = meta.last_log_id.map(|id| id.index);
         let install = async {
-            let bytes = snapshot.into_inner();
-            let (_, state) = SnapshotState::from_bytes(&bytes)?;
+            let state = SnapshotState::from_bytes(&bytes)?;
             self.refuse_going_back(&state)?;
             blocking(move || snapshots.replace(last_applied, &bytes)).await?;
             self.replace(&state).await?;
             Ok(state)
         };
-        let state = install.await.map_err(|error: DbError| {
-            self.snapshots.give_up(error.to_string());
-            failed(
-                ErrorSubject::Snapshot(Some(meta.signature())),
-                ErrorVerb::Write,
-                &error,
-            )
-        })?;
-        tracing::info!(index = %applied_index(&state), "installed a metadata snapshot");
-        self.state = state;
+        let give_up = |error: &DbError| self.snapshots.give_up(error.to_string());
+        self.state = install.await.inspect_err(give_up)?;
+        tracing::info!(index = %applied_index(&self.state), "installed a metadata snapshot");
         self.publish();
+        // The replaced state may have had a schema that is removed now.
+        self.ask_for_cut();
         Ok(())
     }
 
-    async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>, StorageError> {
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
         let snapshots = Arc::clone(&self.snapshots);
         let read = move || {
             let Some(bytes) = snapshots.read()? else {
@@ -367,12 +382,10 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             };
             Ok(Some(Snapshot {
                 meta: SnapshotState::meta_of(&bytes)?,
-                snapshot: Box::new(Cursor::new(bytes)),
+                snapshot: bytes.into(),
             }))
         };
-        blocking(read)
-            .await
-            .map_err(|error| failed(ErrorSubject::Snapshot(None), ErrorVerb::Read, &error))
+        Ok(blocking(read).await?)
     }
 }
 
@@ -383,18 +396,18 @@ pub(crate) struct SnapshotBuilder {
 }
 
 impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
-    async fn build_snapshot(&mut self) -> Result<Snapshot, StorageError> {
+    type SnapshotData = Bytes;
+
+    async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
         let (state, snapshots) = (self.state.clone(), Arc::clone(&self.snapshots));
         let build = move || {
             let bytes = state.to_bytes();
             snapshots.replace(state.last_applied.map(|id| id.index), &bytes)?;
             Ok(Snapshot {
-                meta: state.meta(state.id()),
-                snapshot: Box::new(Cursor::new(bytes)),
+                meta: state.meta(),
+                snapshot: bytes.into(),
             })
         };
-        blocking(build)
-            .await
-            .map_err(|error| failed(ErrorSubject::Snapshot(None), ErrorVerb::Write, &error))
+        Ok(blocking(build).await?)
     }
 }

@@ -7,7 +7,7 @@ mod crash;
 use std::assert_matches;
 
 use openraft::storage::{RaftLogStorage, RaftLogStorageExt, RaftStateMachine};
-use openraft::testing::{StoreBuilder, Suite};
+use openraft::testing::log::{StoreBuilder, Suite};
 use openraft::{EntryPayload, RaftLogReader, RaftSnapshotBuilder};
 use tempfile::TempDir;
 use tidelog_cluster::command::InitCluster;
@@ -18,7 +18,7 @@ use tidelog_types::{BrokerId, ClusterId, DirectoryId};
 use super::keys::{RAFT, RaftKey};
 use super::*;
 use crate::codec::command;
-use crate::raft_types::{EncodedCommand, Entry, LogId, StorageError, TypeConfig, Vote};
+use crate::raft_types::{EncodedCommand, Entry, LogId, TypeConfig, Vote};
 
 fn owner() -> Owner {
     Owner {
@@ -35,20 +35,20 @@ async fn open(path: &Path) -> Result<Stores, DbError> {
 struct Builder;
 
 impl StoreBuilder<TypeConfig, LogStore, StateMachine, TempDir> for Builder {
-    async fn build(&self) -> Result<(TempDir, LogStore, StateMachine), StorageError> {
+    async fn build(&self) -> Result<(TempDir, LogStore, StateMachine), openraft::StorageError<TypeConfig>> {
         let folder = tempfile::tempdir().unwrap();
         let stores = open(folder.path()).await.unwrap();
         Ok((folder, stores.log.unguarded(), stores.state))
     }
 }
 
-#[test]
-fn openrafts_storage_suite_passes() {
-    Suite::test_all(Builder).unwrap();
+#[tokio::test]
+async fn openrafts_storage_suite_passes() {
+    Suite::test_all(Builder).await.unwrap();
 }
 
 fn log_id(index: u64) -> LogId {
-    LogId::new(openraft::CommittedLeaderId::new(1, 7), index)
+    crate::raft_types::log_id(1, 7, index)
 }
 
 fn name_cluster(index: u64) -> Entry {
@@ -75,7 +75,7 @@ async fn vote_log_and_state_survive_reopening() {
             .await
             .unwrap();
         stores.log.save_committed(Some(log_id(4))).await.unwrap();
-        stores.state.apply((0..=2).map(name_cluster)).await.unwrap();
+        stores.state.apply_all((0..=2).map(name_cluster)).await.unwrap();
     }
     let mut stores = open(folder.path()).await.unwrap();
     assert_eq!(
@@ -120,7 +120,7 @@ async fn security_survives_reopening_and_snapshot() {
         let mut stores = open(folder.path()).await.unwrap();
         stores.log.save_vote(&Vote::new(3, 7)).await.unwrap();
         stores.log.blocking_append(entries.clone()).await.unwrap();
-        stores.state.apply(entries).await.unwrap();
+        stores.state.apply_all(entries).await.unwrap();
         let applied = image(&stores);
         assert_eq!(applied.security.rules(None).count(), rules);
         drop(stores);
@@ -149,7 +149,7 @@ async fn snapshot_ahead_of_state_is_loaded_on_open() {
     let behind = tempfile::tempdir().unwrap();
     {
         let mut stores = open(ahead.path()).await.unwrap();
-        stores.state.apply((1..=3).map(name_cluster)).await.unwrap();
+        stores.state.apply_all((1..=3).map(name_cluster)).await.unwrap();
         stores
             .state
             .get_snapshot_builder()
@@ -278,7 +278,7 @@ async fn log_with_gap_is_refused() {
         let mut log = stores.log.clone();
         log.blocking_append((0..=5).map(name_cluster)).await.unwrap();
         log.save_committed(Some(log_id(5))).await.unwrap();
-        stores.state.apply((0..=1).map(name_cluster)).await.unwrap();
+        stores.state.apply_all((0..=1).map(name_cluster)).await.unwrap();
         drop((stores, log));
         drop(open(folder.path()).await.expect("it is whole"));
         let db = Db::open(folder.path(), CancellationToken::new()).unwrap();
@@ -310,8 +310,8 @@ async fn m26_conflict_with_applied_entry_is_detected() {
     let mut stores = open(folder.path()).await.unwrap();
     let entries = || (0..=5).map(name_cluster);
     stores.log.blocking_append(entries()).await.unwrap();
-    stores.state.apply(entries().take(4)).await.unwrap();
-    let of_term = |term, index| LogId::new(openraft::CommittedLeaderId::new(term, 7), index);
+    stores.state.apply_all(entries().take(4)).await.unwrap();
+    let of_term = |term, index| crate::raft_types::log_id(term, 7, index);
     stores.agreement.check((0..=5).map(log_id)).unwrap();
     stores
         .agreement
@@ -351,7 +351,7 @@ async fn m27_purge_waits_for_durable_snapshot() {
         .blocking_append((1..=5).map(name_cluster))
         .await
         .unwrap();
-    stores.state.apply((1..=3).map(name_cluster)).await.unwrap();
+    stores.state.apply_all((1..=3).map(name_cluster)).await.unwrap();
     let mut log = stores.log.clone();
     let mut purge = Box::pin(log.purge(log_id(3)));
     assert!(futures_pending(&mut purge).await, "there is no snapshot yet");
@@ -370,7 +370,7 @@ async fn m27_purge_waits_for_durable_snapshot() {
     let mut log = stores.log.clone();
     let mut purge = Box::pin(log.purge(log_id(5)));
     assert!(futures_pending(&mut purge).await);
-    let damaged = Box::new(std::io::Cursor::new(vec![1, 2, 3]));
+    let damaged = bytes::Bytes::from_static(&[1, 2, 3]);
     stores
         .state
         .install_snapshot(&snapshot.meta, damaged)

@@ -1,7 +1,6 @@
 //! Tests of elections and of stepping down.
 
 use openraft::raft::VoteRequest;
-use openraft::{CommittedLeaderId, Vote};
 use tidelog_proto::internal::v1::PreVoteRequest;
 use tidelog_proto::internal::v1::raft_client::RaftClient;
 
@@ -9,7 +8,7 @@ use super::*;
 use crate::codec::raft::log_id_to;
 use crate::codec::rpc;
 use crate::peer::Lane;
-use crate::raft_types::LogId;
+use crate::raft_types::{Vote, log_id};
 
 /// Starts three nodes. Returns the group, its leader and the leader's term.
 async fn led() -> (Group, u32, u64) {
@@ -27,14 +26,11 @@ async fn led() -> (Group, u32, u64) {
 async fn leader_with_quorum_grants_no_vote() {
     let (group, leader, term) = led().await;
     let candidate = group.node(group.follower_of(leader));
-    let lease = group.raft.election_max;
     let mut metrics = group.node(leader).raft().metrics();
-    // Wait until the newly elected leader's openraft lease has expired. After that, openraft alone
-    // would grant a vote.
-    tokio::time::sleep(lease).await;
-    let answered = metrics.wait_for(|metrics| metrics.millis_since_quorum_ack.is_some_and(|ms| ms < 500));
+    let answered = metrics
+        .wait_until(|metrics| crate::quorum::since_ack(metrics).is_some_and(|ago| ago.as_millis() < 500));
     tokio::time::timeout(DEADLINE, answered).await.unwrap().unwrap();
-    let greatest = LogId::new(CommittedLeaderId::new(term + 5, 0), u64::MAX);
+    let greatest = log_id(term + 5, 0, u64::MAX);
     let request = VoteRequest::new(Vote::new(term + 5, candidate.node_id().0), Some(greatest));
     let message = rpc::vote_request_to(group.node(leader).node_id().0, &request);
     let channel = candidate.peers().channel(id(leader), Lane::Control).unwrap();
@@ -106,7 +102,7 @@ async fn vote_promised_after_leader_death_is_granted() {
         group.node(voter).node_id().0,
     );
     let mut client = RaftClient::new(candidate.peers().channel(id(voter), Lane::Control).unwrap());
-    let greatest = LogId::new(CommittedLeaderId::new(term + 5, 0), u64::MAX);
+    let greatest = log_id(term + 5, 0, u64::MAX);
     let promised = async {
         loop {
             group.node(voter).contact().note_refusal();
@@ -134,8 +130,8 @@ async fn node_does_not_campaign_while_voting() {
     }
     group.stop(leader).await;
     let mut metrics = group.node(group.follower_of(leader)).raft().metrics();
-    let term = metrics.borrow().current_term;
-    let stood = metrics.wait_for(|metrics| metrics.current_term > term);
+    let term = metrics.borrow_watched().current_term;
+    let stood = metrics.wait_until(|metrics| metrics.current_term > term);
     assert!(
         tokio::time::timeout(group.raft.election_max, stood)
             .await

@@ -32,7 +32,7 @@ impl Group {
     async fn is_whole(&self, via: u32) {
         let expected: BTreeSet<u64> = (1..=3).map(|broker| self.config(broker).node_id().0).collect();
         let mut metrics = self.node(via).raft().metrics();
-        let whole = metrics.wait_for(|metrics| {
+        let whole = metrics.wait_until(|metrics| {
             let membership = metrics.membership_config.membership();
             let nodes: BTreeSet<u64> = membership.nodes().map(|(node, _)| *node).collect();
             nodes == expected && *membership.get_joint_config() == [expected.clone()]
@@ -173,7 +173,11 @@ async fn m30_two_wiped_voters_form_no_cluster() {
     for broker in 1..=2 {
         group.waits_for(broker, "restore their old directories").await;
         let metrics = group.node(broker).raft().metrics();
-        assert_eq!(metrics.borrow().last_log_index, None, "it is part of nothing");
+        assert_eq!(
+            metrics.borrow_watched().last_log_index,
+            None,
+            "it is part of nothing"
+        );
     }
     let alone = group.node(3).leader();
     assert!(

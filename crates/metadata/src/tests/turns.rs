@@ -1,7 +1,5 @@
 //! Tests of the bounds on clients' commands.
 
-use std::assert_matches;
-
 use tidelog_cluster::proposal;
 use tidelog_fair::Party;
 use tidelog_types::QueueId;
@@ -19,7 +17,7 @@ async fn commands_of_one_user_hold_up_neither_others_nor_brokers() {
     let [ada, eve] = ["ada", "eve"].map(|name| Party::User(name.parse().unwrap()));
     let change = || proposal::delete_queue(QueueId(Uuid::new_v4()));
 
-    let _share = node.turns().of_callers.take_up_to(&eve, usize::MAX);
+    let _share = node.turns().take_up_to(&eve, usize::MAX);
     let refused = node
         .propose_authorized(change(), &eve, None, SHORT)
         .await
@@ -41,12 +39,6 @@ async fn commands_of_one_user_hold_up_neither_others_nor_brokers() {
         .result
         .unwrap();
 
-    let in_raft = &node.turns().in_raft;
-    let _all = in_raft
-        .try_acquire_many(in_raft.available_permits() as u32)
-        .unwrap();
-    let waited = node.propose_authorized(change(), &ada, None, SHORT).await;
-    assert_matches!(waited, Err(ProposeError::NoLeader(_)));
     group.register(1, 2).await;
     assert!(!quiet.has_changed().unwrap() && quiet.borrow().broker(id(2)).is_some());
 }

@@ -88,7 +88,7 @@ impl Group {
     /// Returns the sets of voters and the number of nodes that a node knows.
     fn membership_sizes(&self, broker: u32) -> (usize, usize) {
         let metrics = self.node(broker).raft().metrics();
-        let membership = metrics.borrow().membership_config.membership().clone();
+        let membership = metrics.borrow_watched().membership_config.membership().clone();
         (membership.get_joint_config().len(), membership.nodes().count())
     }
 }
@@ -152,9 +152,9 @@ async fn r17_former_voter_elects_the_new_one_that_lacks_the_last_entry() {
     let mut group = Group::serving(3, 3).await;
     let leader = group.leader().await;
     let (heir, former) = (leader % 3 + 1, (leader + 1) % 3 + 1);
-    let known = group.node(leader).raft().metrics().borrow().clone();
+    let known = group.node(leader).raft().metrics().borrow_watched().clone();
     let last = known.last_applied.unwrap();
-    let has_all = |broker| group.node(broker).raft().metrics().borrow().last_applied == Some(last);
+    let has_all = |broker| group.node(broker).raft().metrics().borrow_watched().last_applied == Some(last);
     group.until(|| has_all(heir) && has_all(former)).await;
 
     // These are the leader's last messages: the joint configuration, and for one node its end.
@@ -164,7 +164,9 @@ async fn r17_former_voter_elects_the_new_one_that_lacks_the_last_entry() {
     let sets = [vec![old, new.into()], vec![new.into()]];
     let entry = |(sets, step): (&Vec<_>, u64)| crate::raft_types::Entry {
         log_id: openraft::LogId::new(last.leader_id, last.index + step),
-        payload: openraft::EntryPayload::Membership(openraft::Membership::new(sets.clone(), nodes.clone())),
+        payload: openraft::EntryPayload::Membership(
+            openraft::Membership::new(sets.clone(), nodes.clone()).unwrap(),
+        ),
     };
     for (broker, count) in [(heir, 1), (former, 2)] {
         let entries: Vec<_> = sets.iter().zip(1..=count).map(entry).collect();
@@ -175,7 +177,7 @@ async fn r17_former_voter_elects_the_new_one_that_lacks_the_last_entry() {
             entries,
         };
         let response = group.node(broker).raft().append_entries(request).await;
-        assert!(response.unwrap().is_success());
+        assert!(response.unwrap().is_ok());
     }
     group.stop(leader).await;
     group.choose(heir, &[heir]).await;

@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, InstallSnapshotRequest, VoteRequest};
-use openraft::{BasicNode, Config};
+use openraft::Config;
+use openraft::async_runtime::WatchReceiver;
+use openraft::raft::{AppendEntriesRequest, VoteRequest};
 
 use super::script::*;
 use super::*;
 use crate::network::Network;
 use crate::peer::PeerPool;
-use crate::raft_types::{Raft, SnapshotMeta};
+use crate::raft_types::{Metrics, Raft, Snapshot};
 
 /// Timeout of one step.
 const STEP_TIMEOUT: Duration = Duration::from_secs(20);
@@ -20,6 +21,7 @@ async fn start(folder: &Path) -> CheckResult<Raft> {
     let config = Config {
         // A follower without timers: nothing happens that is not in the script.
         enable_tick: false,
+        enable_elect: false,
         heartbeat_interval: 1,
         election_timeout_min: 2,
         election_timeout_max: 3,
@@ -64,10 +66,7 @@ async fn perform(raft: &Raft, step: Step) -> CheckResult {
                 })
                 .await
                 .map_err(|error| failed(&error))?;
-            ensure!(
-                matches!(answer, AppendEntriesResponse::Success),
-                "{step:?}: {answer}"
-            );
+            ensure!(answer.is_ok(), "{step:?}: {answer:?}");
             settled(raft, |metrics| {
                 metrics.last_applied.is_some_and(|id| id.index >= committed)
             })
@@ -92,15 +91,11 @@ async fn perform(raft: &Raft, step: Step) -> CheckResult {
         }
         Step::Install(last) => {
             let state = state_at(Some(last));
-            let meta: SnapshotMeta = state.meta(state.id());
-            let request = InstallSnapshotRequest {
-                vote: Vote::new_committed(SECOND.0, SECOND.1),
-                meta,
-                offset: 0,
-                data: state.to_bytes(),
-                done: true,
+            let snapshot = Snapshot {
+                meta: state.meta(),
+                snapshot: state.to_bytes().into(),
             };
-            raft.install_snapshot(request)
+            raft.install_full_snapshot(Vote::new_committed(SECOND.0, SECOND.1), snapshot)
                 .await
                 .map_err(|error| failed(&error))?;
             settled(raft, |metrics| metrics.purged.is_some_and(|id| id.index >= last)).await
@@ -108,16 +103,12 @@ async fn perform(raft: &Raft, step: Step) -> CheckResult {
     }
 }
 
-async fn settled(
-    raft: &Raft,
-    mut is: impl FnMut(&openraft::RaftMetrics<u64, BasicNode>) -> bool,
-) -> CheckResult {
+async fn settled(raft: &Raft, is: impl Fn(&Metrics) -> bool + Sync) -> CheckResult {
     let mut metrics = raft.metrics();
-    let waited = metrics.wait_for(|metrics| metrics.running_state.is_err() || is(metrics));
+    let waited = metrics.wait_until(|metrics| metrics.running_state.is_err() || is(metrics));
     let metrics = waited.await.map_err(|error| error.to_string())?;
     metrics
         .running_state
-        .clone()
         .map_err(|error| format!("raft stopped: {error}"))
 }
 

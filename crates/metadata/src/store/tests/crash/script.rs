@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use openraft::{BasicNode, CommittedLeaderId};
+use openraft::BasicNode;
 use tidelog_cluster::command::RegisterBroker;
 use tidelog_cluster::{ClusterImage, FeatureLevel, decide};
 
 use super::*;
-use crate::raft_types::{Membership, StoredMembership};
+use crate::raft_types::StoredMembership;
 use crate::store::snapshot::SnapshotState;
 
 /// Node id of the node under test. `FIRST` and `SECOND` are its two leaders, as (term, node id).
@@ -20,7 +20,7 @@ pub(super) const LAST: u64 = 14;
 pub(super) const KEEP: u64 = 1;
 
 pub(super) fn id_of(leader: (u64, u64), index: u64) -> LogId {
-    LogId::new(CommittedLeaderId::new(leader.0, leader.1), index)
+    crate::raft_types::log_id(leader.0, leader.1, index)
 }
 
 /// Returns the committed entry at `index`. Entries up to 3 are from the first leader, and later
@@ -34,7 +34,7 @@ pub(super) fn entry_of(leader: (u64, u64), index: u64) -> Entry {
         let nodes: BTreeMap<u64, BasicNode> = [ME, FIRST.1, SECOND.1]
             .map(|node| (node, BasicNode::new("nowhere:1")))
             .into();
-        EntryPayload::Membership(Membership::new(vec![nodes.keys().copied().collect()], nodes))
+        EntryPayload::Membership(nodes.into())
     } else {
         let register = RegisterBroker {
             broker: BrokerId::new((leader.0 * 100 + index) as u32).unwrap(),
@@ -109,7 +109,7 @@ pub(super) const SCRIPT: [Step; 11] = [
 ];
 
 /// The expected state of a node after the first `answered` steps.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Model {
     pub(super) vote: Vote,
     pub(super) log: BTreeMap<u64, LogId>,
@@ -118,7 +118,11 @@ pub(super) struct Model {
 
 impl Model {
     pub(super) fn after(answered: usize) -> Self {
-        let mut model = Self::default();
+        let mut model = Self {
+            vote: Vote::new(0, 0),
+            log: BTreeMap::new(),
+            committed: None,
+        };
         for step in &SCRIPT[..answered] {
             match *step {
                 Step::Vote((term, node), _) => model.vote = Vote::new(term, node),

@@ -83,7 +83,7 @@ pub(super) async fn check(folder: &Path, answered: usize) -> CheckResult {
 /// Checks the stored vote and log entries. The effects of an unacknowledged step may be partly
 /// visible. A vote that is read back keeps its candidate, but not its committed flag.
 async fn check_log(stores: &mut Stores, before: &Model, next: &Model) -> CheckResult {
-    let vote = stores.log.read_vote().await.unwrap().unwrap_or_default();
+    let vote = stores.log.read_vote().await.unwrap().unwrap_or(Vote::new(0, 0));
     ensure!(
         vote.leader_id >= before.vote.leader_id,
         "M30: it answered the vote {} and remembers {vote}",
@@ -127,7 +127,7 @@ async fn check_state(folder: &Path, stores: &mut Stores, next: &Model) -> CheckR
     let purged = stores.log.get_log_state().await.unwrap().last_purged_log_id;
     let mut covered = None;
     if let Ok(bytes) = std::fs::read(folder.join("snapshots").join(CURRENT)) {
-        let (_, state) = SnapshotState::from_bytes(&bytes).map_err(|error| error.to_string())?;
+        let state = SnapshotState::from_bytes(&bytes).map_err(|error| error.to_string())?;
         covered = state.last_applied;
         ensure!(
             state == state_at(covered.map(|id| id.index)),
