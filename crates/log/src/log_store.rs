@@ -114,6 +114,9 @@ pub trait LogStore: Send + Sync + 'static {
         max_bytes: usize,
     ) -> Option<ReadBatches>;
 
+    /// Returns the size of the batch at `offset`, if possible without reading it. It blocks.
+    fn batch_bytes(&self, partition: LocalPartition, offset: Offset) -> Option<usize>;
+
     /// Like `read_cached`, but falls back to the disk. This method blocks, so never call it on a
     /// thread that other tasks depend on. It sees everything reported as written.
     ///

@@ -128,6 +128,23 @@ impl Drop for Inner {
 }
 
 impl Metadata {
+    /// Fails if [`Self::start`] would refuse the metadata folder at `path`, and changes nothing.
+    /// `cluster` is the one that the data directory belongs to. Blocks.
+    pub fn check_folder(
+        path: &std::path::Path,
+        broker: BrokerId,
+        (directory, cluster): (DirectoryId, Option<ClusterId>),
+    ) -> Result<(), StartError> {
+        Ok(store::check(
+            path,
+            &store::Owner {
+                broker,
+                directory,
+                cluster,
+            },
+        )?)
+    }
+
     /// Opens the metadata folder and starts Raft on its own runtime. The node then looks for its
     /// cluster in the background, so the caller must soon serve [`Metadata::raft_service`] on the
     /// peer listener. Use [`Metadata::formed`] to wait until the node has found its cluster.

@@ -4,12 +4,15 @@ use std::fs::Permissions;
 use std::io;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::Path;
+use std::sync::Arc;
 
 use rustix::fs::{Access, access};
 use rustix::io::Errno;
 use rustix::process::geteuid;
-use tidelog_storage::create_dir_durably;
+use tidelog_log::StoreListener;
+use tidelog_metadata::Metadata;
 use tidelog_storage::rocks::READ_ONLY_REMEDY;
+use tidelog_storage::{RocksOptions, RocksStore, create_dir_durably};
 use tidelog_types::shell::ShellWord;
 
 use super::StartError;
@@ -21,7 +24,7 @@ const PRIVATE: u32 = 0o700;
 /// or the snapshots that replace the purged metadata log.
 const FOLDERS: [&str; 3] = ["metadata", "metadata/db", "metadata/snapshots"];
 
-/// Creates the missing parts of a data directory. If this process's user owns the directory, its
+/// Creates a data directory if it is missing. If this process's user owns the directory, its
 /// mode is set to 0700, because other users must not read records or metadata. A directory owned by
 /// another user, such as a volume mounted by an orchestrator, keeps its mode but must be writable.
 pub(super) fn make(data_dir: &Path) -> Result<PinnedDir, StartError> {
@@ -48,11 +51,26 @@ pub(super) fn make(data_dir: &Path) -> Result<PinnedDir, StartError> {
         return Err(failed(not_writable(data_dir, found.uid(), user)));
     }
     writable.map_err(|error| failed(error.into()))?;
-    let pinned = PinnedDir::open(data_dir).map_err(failed)?;
-    for folder in FOLDERS {
-        create_dir_durably(&pinned.held.join(folder)).map_err(failed)?;
-    }
-    Ok(pinned)
+    PinnedDir::open(data_dir).map_err(failed)
+}
+
+/// Opens the store, unless it or the metadata is refused. Then nothing is written. Blocks.
+pub(super) fn open_store(
+    dir: &Path,
+    options: RocksOptions,
+    listener: Arc<dyn StoreListener>,
+) -> Result<Arc<RocksStore>, StartError> {
+    let broker = options.broker;
+    RocksStore::open_if(dir, options, listener, |found| {
+        Metadata::check_folder(&dir.join(tidelog_metadata::FOLDER), broker, found)?;
+        let created = FOLDERS
+            .iter()
+            .try_for_each(|folder| create_dir_durably(&dir.join(folder)));
+        created.map_err(|source| StartError::DataDir {
+            path: dir.to_owned(),
+            source,
+        })
+    })
 }
 
 fn not_writable(data_dir: &Path, owner: u32, user: u32) -> io::Error {

@@ -656,7 +656,7 @@ async fn open_store(
     options.keeps_ballast = config.keeps_ballast;
     options.reserve_bytes = config.reserve_bytes.unwrap_or(0);
     let dir = config.data_dir.clone();
-    Ok(blocking(move || RocksStore::open(&dir, options, events)).await??)
+    blocking(move || data_dir::open_store(&dir, options, events)).await?
 }
 
 async fn start_metadata(

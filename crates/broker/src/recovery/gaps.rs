@@ -4,13 +4,14 @@
 //! missing offsets are filled with empty batches, such as compaction leaves.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use tidelog_cluster::ClusterImage;
 use tidelog_log::{Append, BatchToAppend, LogStore, ResetLog, StoreError};
 use tidelog_record::{Batch, EmptiedRange};
 use tidelog_replica::archived::continues;
 use tidelog_replica::{EpochCache, ProducerTable};
-use tidelog_types::{EpochEntry, LocalPartition, Offset, TopicIdPartition};
+use tidelog_types::{EpochEntry, LeaderEpoch, LocalPartition, Offset, TopicIdPartition};
 
 use crate::clock::machine_ms;
 use crate::partition::ReplicaManager;
@@ -29,23 +30,9 @@ pub fn fill_gaps(store: &dyn LogStore, gaps: &Gaps) -> Result<(), StoreError> {
         if end >= next {
             continue;
         }
-        let batches = (end.0..next.0).step_by(MAX_OFFSETS as usize).map(|base| {
-            let batch = Batch::header_only(EmptiedRange {
-                base_offset: Offset(base),
-                last_offset: Offset(next.0.min(base + MAX_OFFSETS) - 1),
-                leader_epoch: gap.epoch,
-                max_timestamp_ms: -1,
-                producer: None,
-            });
-            let batch = batch.map_err(|error| StoreError::Failed(error.to_string().into()))?;
-            Ok(BatchToAppend {
-                info: batch.info(),
-                bytes: batch.into_bytes(),
-            })
-        });
         store.append(Append {
             partition: local,
-            batches: batches.collect::<Result<_, StoreError>>()?,
+            batches: empty_batches(end..next, gap.epoch)?,
             epochs: vec![EpochEntry {
                 epoch: gap.epoch,
                 start_offset: end,
@@ -56,6 +43,26 @@ pub fn fill_gaps(store: &dyn LogStore, gaps: &Gaps) -> Result<(), StoreError> {
         });
     }
     store.sync()
+}
+
+/// Returns batches without records that cover `offsets`.
+pub fn empty_batches(offsets: Range<Offset>, epoch: LeaderEpoch) -> Result<Vec<BatchToAppend>, StoreError> {
+    let bases = (offsets.start.0..offsets.end.0).step_by(MAX_OFFSETS as usize);
+    let batches = bases.map(|base| {
+        let batch = Batch::header_only(EmptiedRange {
+            base_offset: Offset(base),
+            last_offset: Offset(offsets.end.0.min(base + MAX_OFFSETS) - 1),
+            leader_epoch: epoch,
+            max_timestamp_ms: -1,
+            producer: None,
+        });
+        let batch = batch.map_err(|error| StoreError::Failed(error.to_string().into()))?;
+        Ok(BatchToAppend {
+            info: batch.info(),
+            bytes: batch.into_bytes(),
+        })
+    });
+    batches.collect()
 }
 
 /// Makes those logs begin at their archive's end that do not continue it (R35). All producers of

@@ -8,5 +8,5 @@ mod gaps;
 mod inventory;
 mod positions;
 
-pub use gaps::{Gaps, fill_gaps};
+pub use gaps::{Gaps, empty_batches, fill_gaps};
 pub use inventory::Inventory;

@@ -20,6 +20,7 @@ use tidelog_types::{BatchInfo, BatchKind, Offset, TransactionOutcome, plural};
 use uuid::Uuid;
 
 use super::log_outcomes::UncommittedSpans;
+use super::log_rebuild;
 use crate::exit::{Exit, Failure};
 use crate::output::{
     self, Columns, FORMAT_HELP, Format, OutputFlag, OutputFormat, ShownHeader, ShownRecord, write_json_line,
@@ -34,6 +35,8 @@ pub(crate) enum Command {
     Verify(PlaceFlags),
     /// Show the offsets and size of every partition
     Stats(StatsFlags),
+    /// Build a new index from the log files of a stopped broker whose `db` is lost or refused
+    Rebuild(log_rebuild::Flags),
 }
 
 /// The data directory, and the partitions to inspect.
@@ -139,6 +142,7 @@ pub(crate) fn run(command: &Command) -> Result<()> {
         Command::Dump(flags) => dump(flags),
         Command::Verify(flags) => verify(flags),
         Command::Stats(flags) => stats(flags),
+        Command::Rebuild(flags) => log_rebuild::run(flags),
     }
 }
 

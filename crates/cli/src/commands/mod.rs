@@ -17,6 +17,7 @@ mod exchange;
 mod group;
 mod log;
 mod log_outcomes;
+mod log_rebuild;
 mod mirror;
 mod policy;
 mod produce;

@@ -329,6 +329,16 @@ impl LogStore for MemoryStore {
         self.push(partition, Write::Checkpoint(high_watermark));
     }
 
+    fn batch_bytes(&self, partition: LocalPartition, offset: Offset) -> Option<usize> {
+        Some(
+            self.read(partition, offset, Offset::MAX, 1)
+                .ok()?
+                .batches
+                .first()?
+                .len(),
+        )
+    }
+
     fn read_cached(
         &self,
         partition: LocalPartition,

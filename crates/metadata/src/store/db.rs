@@ -9,6 +9,7 @@
 //! separate file that holds the last synced RocksDB sequence number. When the database is reopened,
 //! it must contain all writes up to that number.
 
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -165,7 +166,7 @@ impl DbError {
     pub fn is_lasting(&self) -> bool {
         match self {
             Self::Rocks(error) => error.kind() == rocksdb::ErrorKind::Corruption,
-            Self::Io { source, .. } => source.kind() == std::io::ErrorKind::InvalidData,
+            Self::Io { source, .. } => source.kind() == ErrorKind::InvalidData,
             Self::Poisoned(_) => false,
             Self::Contradicted { .. }
             | Self::Gap { .. }
@@ -205,15 +206,10 @@ impl Db {
     /// Opens or creates the database in a metadata folder. A database that lost synced writes is
     /// refused and left untouched. `closed` is cancelled when the database has closed.
     pub(crate) fn open(folder: &Path, closed: CancellationToken) -> Result<Self, DbError> {
-        let io = |what| move |source| DbError::Io { what, source };
+        look(folder)?;
         let path = folder.join(DATABASE);
         std::fs::create_dir_all(&path).map_err(io("creating its folder"))?;
-        let mark_path = folder.join(MARK);
-        if Self::is_in(folder) && !mark_path.exists() {
-            return Err(DbError::NoMark(folder.to_owned()));
-        }
-        let mark = SyncMark::open(&mark_path).map_err(io("reading the file `metadata/mark`"))?;
-        check_before_opening(folder, &mark)?;
+        let mark = SyncMark::open(&folder.join(MARK)).map_err(io("reading the file `metadata/mark`"))?;
         let rocks = Arc::new(DB::open_cf_descriptors(&database_options(), &path, families())?);
         let (queue, jobs) = mpsc::channel(QUEUE_LENGTH);
         let waits: Arc<DiskWaits> = Arc::default();
@@ -250,9 +246,7 @@ impl Db {
     }
 
     pub(crate) fn family(&self, name: &str) -> Arc<BoundColumnFamily<'_>> {
-        self.rocks
-            .cf_handle(name)
-            .expect("both column families are created when the database is opened")
+        family(&self.rocks, name)
     }
 
     /// Rewrites the files, so that deleted values leave the disk. Blocks.
@@ -387,27 +381,37 @@ fn poison(poisoned: &mut Option<String>, result: &Result<(), String>) {
     }
 }
 
-/// Checks, before any write, that the database contains everything that was ever synced.
-fn check_before_opening(folder: &Path, mark: &SyncMark) -> Result<(), DbError> {
-    // Nothing was ever synced: the database is new, or its creation was interrupted.
-    if mark.sequence() == 0 {
-        return Ok(());
-    }
+/// Opens the database read-only, and checks that it has everything that was ever synced. Returns
+/// `None` if nothing was: the database is new, or its creation was interrupted.
+pub(super) fn look(folder: &Path) -> Result<Option<DB>, DbError> {
+    let marked = match SyncMark::peek(&folder.join(MARK)) {
+        Err(error) if error.kind() != ErrorKind::NotFound => {
+            return Err(io("reading the file `metadata/mark`")(error));
+        }
+        Err(_) if Db::is_in(folder) => return Err(DbError::NoMark(folder.to_owned())),
+        Err(_) | Ok(0) => return Ok(None),
+        Ok(marked) => marked,
+    };
+    let path = folder.to_owned();
     if !Db::is_in(folder) {
-        return Err(DbError::Lost {
-            path: folder.to_owned(),
-            why: "it held data before, according to its file `mark`".to_owned(),
-        });
+        let why = "it held data before, according to its file `mark`".to_owned();
+        return Err(DbError::Lost { path, why });
     }
-    let found = open_unchanged(&folder.join(DATABASE), families())?.latest_sequence_number();
-    if found < mark.sequence() {
-        return Err(DbError::LostWrites {
-            path: folder.to_owned(),
-            found,
-            marked: mark.sequence(),
-        });
+    let db = open_unchanged(&folder.join(DATABASE), families())?;
+    let found = db.latest_sequence_number();
+    if found < marked {
+        return Err(DbError::LostWrites { path, found, marked });
     }
-    Ok(())
+    Ok(Some(db))
+}
+
+pub(super) fn family<'a>(db: &'a DB, name: &str) -> Arc<BoundColumnFamily<'a>> {
+    db.cf_handle(name)
+        .expect("both column families are created when the database is opened")
+}
+
+pub(super) fn io(what: &'static str) -> impl Fn(std::io::Error) -> DbError {
+    move |source| DbError::Io { what, source }
 }
 
 fn database_options() -> Options {

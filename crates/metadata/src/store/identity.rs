@@ -14,11 +14,11 @@
 
 use std::path::Path;
 
-use rocksdb::{IteratorMode, WriteBatch};
+use rocksdb::{DB, IteratorMode, WriteBatch};
 use tidelog_proto::storage::v1 as pb;
 use tidelog_types::{BrokerId, ClusterId, DirectoryId};
 
-use super::db::{Db, DbError};
+use super::db::{Db, DbError, family};
 use super::keys::{RAFT, RaftKey, STATE};
 use crate::codec::{self, DecodeError, Value};
 
@@ -48,9 +48,9 @@ impl Owner {
     }
 }
 
-/// Checks that the database belongs to `owner` and has not lost its content. Assigns a new database
-/// to `owner`.
-pub(super) async fn claim(db: &Db, folder: &Path, owner: &Owner, has_snapshot: bool) -> Result<(), DbError> {
+/// Checks that the database belongs to `owner` and has not lost its content. Returns false if it is
+/// new.
+pub(super) fn check(db: &DB, folder: &Path, owner: &Owner, has_snapshot: bool) -> Result<bool, DbError> {
     let known = read(db)?;
     let foreign = |found: String| DbError::Foreign {
         path: folder.to_owned(),
@@ -72,7 +72,12 @@ pub(super) async fn claim(db: &Db, folder: &Path, owner: &Owner, has_snapshot: b
     if is_blank(db)? {
         owner.refuse_lost(folder, has_snapshot)?;
     }
-    if known.is_some() {
+    Ok(known.is_some())
+}
+
+/// Like [`check`], and assigns a new database to `owner`.
+pub(super) async fn claim(db: &Db, folder: &Path, owner: &Owner, has_snapshot: bool) -> Result<(), DbError> {
+    if check(db.rocks(), folder, owner, has_snapshot)? {
         return Ok(());
     }
     let node = Value::Node(pb::NodeIdentity {
@@ -84,8 +89,8 @@ pub(super) async fn claim(db: &Db, folder: &Path, owner: &Owner, has_snapshot: b
     db.write(batch, true).await
 }
 
-fn read(db: &Db) -> Result<Option<(BrokerId, DirectoryId)>, DbError> {
-    let Some(bytes) = db.rocks().get_cf(&db.family(RAFT), RaftKey::Node.bytes())? else {
+fn read(db: &DB) -> Result<Option<(BrokerId, DirectoryId)>, DbError> {
+    let Some(bytes) = db.get_cf(&family(db, RAFT), RaftKey::Node.bytes())? else {
         return Ok(None);
     };
     let Value::Node(node) = codec::decode(&bytes)? else {
@@ -97,9 +102,9 @@ fn read(db: &Db) -> Result<Option<(BrokerId, DirectoryId)>, DbError> {
 }
 
 /// True if Raft never wrote anything: no vote, no log and no state.
-fn is_blank(db: &Db) -> Result<bool, DbError> {
+fn is_blank(db: &DB) -> Result<bool, DbError> {
     for name in [RAFT, STATE] {
-        for item in db.rocks().iterator_cf(&db.family(name), IteratorMode::Start) {
+        for item in db.iterator_cf(&family(db, name), IteratorMode::Start) {
             let (key, _) = item?;
             if name != RAFT || *key != *RaftKey::Node.bytes() {
                 return Ok(false);

@@ -10,12 +10,12 @@ use std::time::Duration;
 
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{OptionalSend, RaftLogReader};
-use rocksdb::{Direction, IteratorMode, WriteBatch};
+use rocksdb::{DB, Direction, IteratorMode, WriteBatch};
 use tidelog_types::crash::point;
 use tidelog_types::mutant::{self, Mutant};
 use tokio::sync::watch;
 
-use super::db::{Db, DbError};
+use super::db::{Db, DbError, family};
 use super::keys::{RAFT, RaftKey};
 use super::snapshot::{Durable, SnapshotFile};
 use crate::codec::raft::{entry_from, entry_to, log_id_from, log_id_to, vote_from, vote_to};
@@ -83,48 +83,6 @@ impl LogStore {
         }
     }
 
-    /// Checks that the log has no gap after its purged prefix, and that it contains every committed
-    /// entry beyond `applied`. openraft would notice a gap only when it replicates or applies those
-    /// entries. Returns the log's size in bytes.
-    pub(super) fn check_gaps(&self, path: &Path, applied: Option<u64>) -> Result<usize, DbError> {
-        let missing = |from: u64, before: u64| DbError::Gap {
-            path: path.to_owned(),
-            from,
-            to: before.saturating_sub(1),
-        };
-        let purged = self.get_log_id(RaftKey::Purged)?.map(|id| id.index);
-        let mut next = purged.map_or(0, |index| index + 1);
-        let (start, mut bytes) = (RaftKey::Log(0).bytes(), 0);
-        let from = IteratorMode::From(&start, Direction::Forward);
-        for item in self.db.rocks().iterator_cf(&self.db.family(RAFT), from) {
-            let (key, value) = item?;
-            bytes += value.len();
-            let index = RaftKey::log_index(&key).ok_or(DecodeError::Field("log key"))?;
-            if index != next {
-                return Err(missing(next, index));
-            }
-            next += 1;
-        }
-        let committed = self.get_log_id(RaftKey::Committed)?.map(|id| id.index);
-        match committed {
-            Some(index) if index >= next && committed > applied => Err(missing(next, index + 1)),
-            _ => Ok(bytes),
-        }
-    }
-
-    fn get(&self, key: RaftKey) -> Result<Option<Value>, DbError> {
-        let bytes = self.db.rocks().get_cf(&self.db.family(RAFT), key.bytes())?;
-        Ok(bytes.as_deref().map(decode).transpose()?)
-    }
-
-    fn get_log_id(&self, key: RaftKey) -> Result<Option<LogId>, DbError> {
-        match self.get(key)? {
-            None => Ok(None),
-            Some(Value::LogId(id)) => Ok(Some(log_id_from(&id))),
-            Some(_) => Err(DecodeError::Field("log id").into()),
-        }
-    }
-
     fn last_log_id(&self) -> Result<Option<LogId>, DbError> {
         let end = RaftKey::after_log();
         let mut backwards = self.db.rocks().iterator_cf(
@@ -170,16 +128,55 @@ impl LogStore {
     }
 }
 
+/// Checks that the log has no gap after its purged prefix, and that it contains every committed
+/// entry beyond `applied`. openraft would notice a gap only when it replicates or applies those
+/// entries. Returns the log's size in bytes.
+pub(super) fn check_gaps(db: &DB, path: &Path, applied: Option<u64>) -> Result<usize, DbError> {
+    let missing = |from: u64, before: u64| DbError::Gap {
+        path: path.to_owned(),
+        from,
+        to: before.saturating_sub(1),
+    };
+    let purged = get_log_id(db, RaftKey::Purged)?.map(|id| id.index);
+    let mut next = purged.map_or(0, |index| index + 1);
+    let (start, mut bytes) = (RaftKey::Log(0).bytes(), 0);
+    let from = IteratorMode::From(&start, Direction::Forward);
+    for item in db.iterator_cf(&family(db, RAFT), from) {
+        let (key, value) = item?;
+        bytes += value.len();
+        let index = RaftKey::log_index(&key).ok_or(DecodeError::Field("log key"))?;
+        if index != next {
+            return Err(missing(next, index));
+        }
+        next += 1;
+    }
+    let committed = get_log_id(db, RaftKey::Committed)?.map(|id| id.index);
+    match committed {
+        Some(index) if index >= next && committed > applied => Err(missing(next, index + 1)),
+        _ => Ok(bytes),
+    }
+}
+
+fn get(db: &DB, key: RaftKey) -> Result<Option<Value>, DbError> {
+    let bytes = db.get_cf(&family(db, RAFT), key.bytes())?;
+    Ok(bytes.as_deref().map(decode).transpose()?)
+}
+
+fn get_log_id(db: &DB, key: RaftKey) -> Result<Option<LogId>, DbError> {
+    match get(db, key)? {
+        None => Ok(None),
+        Some(Value::LogId(id)) => Ok(Some(log_id_from(&id))),
+        Some(_) => Err(DecodeError::Field("log id").into()),
+    }
+}
+
 /// Returns the id of the entry at `index`, unless it was purged.
 pub(super) fn entry_id(db: &Db, index: u64) -> Result<Option<LogId>, DbError> {
     Ok(entry(db.rocks(), index)?.map(|entry| entry.log_id))
 }
 
-pub(super) fn entry(db: &rocksdb::DB, index: u64) -> Result<Option<Entry>, DbError> {
-    let family = db
-        .cf_handle(RAFT)
-        .expect("the column family exists since the database was opened");
-    let bytes = db.get_cf(&family, RaftKey::Log(index).bytes())?;
+pub(super) fn entry(db: &DB, index: u64) -> Result<Option<Entry>, DbError> {
+    let bytes = db.get_cf(&family(db, RAFT), RaftKey::Log(index).bytes())?;
     Ok(bytes.as_deref().map(decode_entry).transpose()?)
 }
 
@@ -215,7 +212,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
     /// After a start, the node remembers whom it voted for, but not that the candidate won.
     /// Otherwise openraft would keep that leader's lease, although no message from it has arrived.
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
-        match self.get(RaftKey::Vote)? {
+        match get(self.db.rocks(), RaftKey::Vote)? {
             None => Ok(None),
             Some(Value::Vote(mut vote)) => {
                 vote.committed &= self.has_voted.load(Ordering::Relaxed);
@@ -230,7 +227,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     type LogReader = Self;
 
     async fn get_log_state(&mut self) -> io::Result<LogState<TypeConfig>> {
-        let last_purged_log_id = self.get_log_id(RaftKey::Purged)?;
+        let last_purged_log_id = get_log_id(self.db.rocks(), RaftKey::Purged)?;
         Ok(LogState {
             last_purged_log_id,
             last_log_id: self.last_log_id()?.or(last_purged_log_id),
@@ -260,7 +257,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
-        Ok(self.get_log_id(RaftKey::Committed)?)
+        Ok(get_log_id(self.db.rocks(), RaftKey::Committed)?)
     }
 
     async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig>) -> io::Result<()>

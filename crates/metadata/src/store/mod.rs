@@ -40,6 +40,24 @@ pub(crate) struct Stores {
     pub(crate) waits: Arc<DiskWaits>,
 }
 
+/// Fails where [`open`] would refuse the folder, and changes nothing. Blocks.
+pub(crate) fn check(path: &Path, owner: &Owner) -> Result<(), DbError> {
+    let has_snapshot = SnapshotFile::is_in(&path.join(SNAPSHOTS));
+    let Some(db) = db::look(path)? else {
+        return if Db::is_in(path) {
+            Ok(())
+        } else {
+            owner.refuse_lost(path, has_snapshot)
+        };
+    };
+    identity::check(&db, path, owner, has_snapshot)?;
+    let snapshot = saved::read_snapshot(&path.join(SNAPSHOTS).join(snapshot::CURRENT))?;
+    let applied = state::load(&db)?
+        .last_applied
+        .max(snapshot.and_then(|state| state.last_applied));
+    log::check_gaps(&db, path, applied.map(|id| id.index)).map(drop)
+}
+
 /// Opens or creates the metadata folder at `path`. Refuses a folder that belongs to another broker
 /// or data directory, or that has lost its vote and log.
 pub(crate) async fn open(path: &Path, owner: &Owner) -> Result<Stores, DbError> {
@@ -57,7 +75,7 @@ pub(crate) async fn open(path: &Path, owner: &Owner) -> Result<Stores, DbError> 
     let mut state = StateMachine::open(Arc::clone(&db), Arc::clone(&snapshots))?;
     state.recover().await?;
     let log = LogStore::new(Arc::clone(&db), &snapshots);
-    state.count_log(log.check_gaps(path, state.last_applied())?);
+    state.count_log(log::check_gaps(db.rocks(), path, state.last_applied())?);
     Ok(Stores {
         agreement: Agreement::new(&db, state.published().applied.subscribe()),
         db: Arc::downgrade(&db),

@@ -63,7 +63,7 @@ impl SavedMetadata {
             }
         };
         let state = with_frozen(data_dir, &folder.join(db::DATABASE), read)
-            .map_err(|error| failed("reading it")(io::Error::other(error)))??;
+            .map_err(|error| db::io("reading it")(io::Error::other(error)))??;
         Ok(Some(Self(state)))
     }
 
@@ -166,15 +166,11 @@ impl SavedMetadata {
     }
 }
 
-fn failed(what: &'static str) -> impl Fn(io::Error) -> DbError {
-    move |source| DbError::Io { what, source }
-}
-
-fn read_snapshot(path: &Path) -> Result<Option<SnapshotState>, DbError> {
+pub(super) fn read_snapshot(path: &Path) -> Result<Option<SnapshotState>, DbError> {
     match std::fs::read(path) {
         Ok(bytes) => Ok(Some(SnapshotState::from_bytes(&bytes)?)),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(failed("reading the snapshot")(error)),
+        Err(error) => Err(db::io("reading the snapshot")(error)),
     }
 }
 
@@ -204,13 +200,13 @@ async fn start_over(
     for name in [db::DATABASE, SNAPSHOTS] {
         let part = folder.join(name);
         if part.exists() {
-            std::fs::remove_dir_all(&part).map_err(failed("removing the old files"))?;
+            std::fs::remove_dir_all(&part).map_err(db::io("removing the old files"))?;
         }
-        create_dir_durably(&part).map_err(failed("creating its folder"))?;
+        create_dir_durably(&part).map_err(db::io("creating its folder"))?;
     }
     let mark = folder.join(db::MARK);
     if mark.exists() {
-        std::fs::remove_file(mark).map_err(failed("removing the old files"))?;
+        std::fs::remove_file(mark).map_err(db::io("removing the old files"))?;
     }
     let db = Arc::new(Db::open(&folder, CancellationToken::new())?);
     let owner = Owner {

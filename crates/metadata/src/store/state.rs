@@ -18,7 +18,7 @@ use tidelog_cluster::{Change, ClusterImage, MetadataIndex, decide};
 use tidelog_types::crash::point;
 use tokio::sync::watch;
 
-use super::db::{Db, DbError};
+use super::db::{Db, DbError, family};
 use super::keys::{STATE, StateKey};
 use super::snapshot::{SnapshotFile, SnapshotState};
 use crate::codec::raft::{applied_from, applied_to};
@@ -291,10 +291,7 @@ fn put_pointers(db: &Db, batch: &mut WriteBatch, state: &SnapshotState) {
 pub(super) fn load(db: &DB) -> Result<SnapshotState, DbError> {
     let mut applied = (None, StoredMembership::default());
     let (mut changes, mut index) = (Vec::new(), MetadataIndex(0));
-    let family = db
-        .cf_handle(STATE)
-        .expect("the column family exists since the database was opened");
-    for item in db.iterator_cf(&family, IteratorMode::Start) {
+    for item in db.iterator_cf(&family(db, STATE), IteratorMode::Start) {
         let (_, value) = item?;
         match codec::decode(&value)? {
             Value::Applied(stored) => applied = applied_from(stored),

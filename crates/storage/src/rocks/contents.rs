@@ -5,6 +5,8 @@
 //! were copied into RocksDB, and the results of log compaction. So the first frame that brings a
 //! partition's records into a file adds a key to the index. A file that an older Tidelog version
 //! wrote has no such list, and is read once to make it.
+//!
+//! That frame also repeats the partition's topic id and index, for `rebuild.rs`.
 
 use std::collections::BTreeSet;
 
@@ -15,8 +17,9 @@ use tidelog_types::{DirectoryId, LocalPartition};
 
 use super::changes::Changes;
 use super::db::{Db, Family};
-use super::keys::{self, MetaKind};
-use super::{log_files, spans};
+use super::keys::{self, MetaKind, StateKind};
+use super::tails::Tails;
+use super::{codec, log_files, spans};
 
 /// The entry that marks a file's list as complete. No partition has this number.
 const COMPLETE: LocalPartition = LocalPartition(u32::MAX);
@@ -30,7 +33,7 @@ pub(crate) struct OpenContents {
 
 impl OpenContents {
     /// Adds to a frame's `changes` the partitions that it is the first to bring into `file`.
-    pub(crate) fn extend(&mut self, file: u32, changes: &mut Changes) {
+    pub(crate) fn extend(&mut self, file: u32, changes: &mut Changes, tails: &Tails) {
         if std::mem::replace(&mut self.file, file) != file {
             self.listed.clear();
             list(changes, file, [COMPLETE]);
@@ -39,6 +42,13 @@ impl OpenContents {
             .stored_partitions()
             .filter(|local| self.listed.insert(*local));
         let new: Vec<_> = new.collect();
+        for (local, tail) in new
+            .iter()
+            .filter_map(|local| Some((*local, tails.get(*local).ok()?)))
+        {
+            let key = keys::state_key(local, StateKind::Partition);
+            changes.put(Family::State, &key, &codec::encode_partition(tail.partition));
+        }
         list(changes, file, new);
     }
 }

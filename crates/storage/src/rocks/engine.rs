@@ -14,6 +14,7 @@ use super::changes::{Changes, write_logged};
 use super::db::{Db, Family, failed};
 use super::journal::Journal;
 use super::keys;
+use super::tails::Tails;
 use super::waits::DiskWaits;
 
 /// More flushes than can be pending at once: each family has at most two full memtables.
@@ -99,6 +100,16 @@ impl Engine {
     /// Writes the changes to the WAL or the log files. If `sync` is set, everything written so far
     /// is durable and applied to the RocksDB index when this returns.
     pub(crate) fn write(&self, changes: Changes, sync: bool) -> Result<(), StoreError> {
+        self.write_batches(changes, sync, &Tails::default())
+    }
+
+    /// Like `write`, for changes that may have batches of these logs.
+    pub(crate) fn write_batches(
+        &self,
+        changes: Changes,
+        sync: bool,
+        tails: &Tails,
+    ) -> Result<(), StoreError> {
         #[cfg(test)]
         if self.faults.writes_fail.load(Ordering::SeqCst) {
             return Err(StoreError::Failed("a write failed: injected".into()));
@@ -107,7 +118,7 @@ impl Engine {
         // does not indicate a hanging disk, because RocksDB stalls writes on any disk when
         // compaction lags.
         match self.journal() {
-            Some(journal) => journal.write(changes)?,
+            Some(journal) => journal.write(changes, tails)?,
             None => write_logged(&self.db, &changes).map_err(|error| failed("a write", &error))?,
         }
         if sync { self.settle() } else { Ok(()) }

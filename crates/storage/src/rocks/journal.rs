@@ -33,6 +33,7 @@ use super::keys::{self, MetaKind};
 use super::log_files::{Appender, Ledger, Position, Syncer};
 use super::spans::{self, OpenSpans};
 use super::sync_mark::SyncMark;
+use super::tails::Tails;
 use super::waits::DiskWaits;
 
 /// The writer waits for a sync once the unapplied frames exceed this size, in bytes. A new append
@@ -99,7 +100,7 @@ impl Journal {
     }
 
     /// Appends one frame.
-    pub(crate) fn write(&self, mut changes: Changes) -> Result<(), StoreError> {
+    pub(crate) fn write(&self, mut changes: Changes, tails: &Tails) -> Result<(), StoreError> {
         let mut tail = self.tail.lock();
         let at = tail
             .appender
@@ -107,7 +108,7 @@ impl Journal {
             .map_err(|error| io_failed("a write", &error))?;
         let (batches, runs) = changes.place(at);
         tail.spans.extend(at.file, &runs, &mut changes);
-        tail.contents.extend(at.file, &mut changes);
+        tail.contents.extend(at.file, &mut changes, tails);
         if tail.end.file != at.file {
             spans::close(&mut changes, tail.end);
         }

@@ -204,7 +204,7 @@ pub(crate) fn partition_end(local: LocalPartition) -> [u8; 4] {
     (local.0 + 1).to_be_bytes()
 }
 
-fn local_of(key: &[u8]) -> Option<LocalPartition> {
+pub(crate) fn local_of(key: &[u8]) -> Option<LocalPartition> {
     Some(LocalPartition(u32::from_be_bytes(key.get(..4)?.try_into().ok()?)))
 }
 

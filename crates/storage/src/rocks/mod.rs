@@ -55,12 +55,14 @@ mod options;
 mod queue;
 mod read_only;
 mod reader;
+mod rebuild;
 mod reclaim;
 mod reclaim_queue;
 mod recovery;
 mod reference;
 mod repair;
 mod replay;
+mod salvage;
 mod shared;
 mod spans;
 mod stop_signal;
@@ -88,7 +90,9 @@ use tidelog_log::{
 };
 use tidelog_types::Abort;
 use tidelog_types::advice::Explanation;
-use tidelog_types::{ClusterId, LocalPartition, LogIntervals, Offset, PartitionLog, TopicIdPartition};
+use tidelog_types::{
+    ClusterId, DirectoryId, LocalPartition, LogIntervals, Offset, PartitionLog, TopicIdPartition,
+};
 
 pub use self::ballast::release_ballast;
 pub use background::BackgroundWatch;
@@ -100,6 +104,8 @@ pub use options::{
     MAX_OPEN_FILES, MIN_MEMORY_BUDGET_BYTES, RocksOptions, direct_io_works, open_unchanged, safe_options,
 };
 pub use read_only::{BatchIter, ReadOnlyStore, with_frozen};
+pub use rebuild::NewIndex;
+pub use salvage::Filler;
 pub use sync_mark::SyncMark;
 pub use waits::{DiskWaits, Wait, WaitGuard};
 
@@ -158,18 +164,41 @@ impl RocksStore {
         options: RocksOptions,
         listener: Arc<dyn StoreListener>,
     ) -> Result<Arc<Self>, OpenError> {
+        Self::open_if(dir, options, listener, |_| Ok(()))
+    }
+
+    /// Like `open`. Before anything is written, `check` gets the directory's id and its cluster,
+    /// and may refuse it too.
+    pub fn open_if<E: From<OpenError>>(
+        dir: &Path,
+        options: RocksOptions,
+        listener: Arc<dyn StoreListener>,
+        check: impl FnOnce((DirectoryId, Option<ClusterId>)) -> Result<(), E>,
+    ) -> Result<Arc<Self>, E> {
         let layout = Layout::new(dir);
         let lock = layout.lock()?;
         if !layout.mark().exists() && layout.has_database_files() {
+            let what = "the file `mark`, which is needed to detect lost writes, is missing".to_owned();
             return Err(OpenError::Incomplete {
                 dir: dir.to_owned(),
-                what: "the file `mark`, which is needed to detect lost writes, is missing".to_owned(),
-            });
+                what,
+            }
+            .into());
         }
-        let mut mark = SyncMark::open(&layout.mark())
-            .map_err(|error| layout.io("reading the sync checkpoint file `mark`", error))?;
-        let checked = recovery::check_before_opening(&layout, &mark, &options)?;
+        let unread = |error| layout.io("reading the sync checkpoint file `mark`", error);
+        let marked = layout.mark().exists().then(|| SyncMark::peek(&layout.mark()));
+        let marked = marked.transpose().map_err(unread)?.unwrap_or(0);
+        let (checked, found) = recovery::check_before_opening(&layout, marked, &options)?;
+        let meta = found.as_ref().and_then(|(_, meta)| *meta);
+        check(meta.map_or((options.fresh_directory, None), |meta| {
+            (meta.directory, meta.cluster)
+        }))?;
 
+        if let Some((db, _)) = found {
+            database_files::delete_unfinished_blobs(&db.inner)
+                .map_err(|error| layout.io("deleting unfinished blob files", error))?;
+        }
+        let mut mark = SyncMark::open(&layout.mark()).map_err(unread)?;
         layout.make_database_folder()?;
         links::remove_abandoned(dir);
         let mut freeing = GradualDeleter::new(&layout);
@@ -541,6 +570,11 @@ impl LogStore for RocksStore {
 
     fn checkpoint(&self, partition: LocalPartition, high_watermark: Offset) {
         self.push(Command::Checkpoint(partition, high_watermark));
+    }
+
+    fn batch_bytes(&self, partition: LocalPartition, offset: Offset) -> Option<usize> {
+        let mut entries = entries::Entries::new(&self.shared.engine.db, partition, offset, Offset::MAX);
+        Some(entries.next()?.ok()?.size_bytes())
     }
 
     fn read_cached(

@@ -41,6 +41,9 @@ pub(crate) fn open_files_read_only(
     Ok(Db { inner, files })
 }
 
+/// A database that is open read-only, and its identity if its creation was completed.
+pub(crate) type Found = (Db, Option<DirectoryMeta>);
+
 /// Result of the checks before opening.
 pub(crate) enum CheckResult {
     /// The directory is in format 1 (RocksDB's WAL), or is new.
@@ -111,13 +114,13 @@ pub(crate) struct RecoveredLogs {
 /// the right owner, and has no holes at its log ends. Returns what the checks found.
 ///
 /// The checks open the database read-only. Opening it for writing would replay and delete the WAL,
-/// which destroys the evidence of how a log was damaged. The only changes are that deleted log
-/// files are put back from their spare links, and that unfinished blob files are deleted.
+/// which destroys the evidence of how a log was damaged. The only change is that deleted log files
+/// are put back from their spare links. `marked` is the sequence number in the WAL's sync mark.
 pub(crate) fn check_before_opening(
     layout: &Layout,
-    mark: &SyncMark,
+    marked: u64,
     options: &RocksOptions,
-) -> Result<CheckResult, OpenError> {
+) -> Result<(CheckResult, Option<Found>), OpenError> {
     let log_mark = layout
         .log_mark()
         .exists()
@@ -128,7 +131,7 @@ pub(crate) fn check_before_opening(
     let marked_frame = log_mark.as_ref().map_or(0, SyncMark::sequence);
     // If nothing was ever synced, missing database files only mean that the directory's creation
     // was interrupted.
-    let was_synced = mark.sequence() > 0 || marked_frame > 0;
+    let was_synced = marked > 0 || marked_frame > 0;
     let incomplete = |what: &str| OpenError::Incomplete {
         dir: layout.dir.clone(),
         what: what.to_owned(),
@@ -139,7 +142,7 @@ pub(crate) fn check_before_opening(
                 "RocksDB's CURRENT file is missing from the folder `db`",
             ))
         } else {
-            Ok(CheckResult::Wal(RecoveredLogs::default()))
+            Ok((CheckResult::Wal(RecoveredLogs::default()), None))
         };
     }
     let known = DB::list_cf(&options::safe_options(), layout.database())
@@ -153,16 +156,16 @@ pub(crate) fn check_before_opening(
                 "part of the database in its folder `db` is missing (a RocksDB column family)",
             ))
         } else {
-            Ok(CheckResult::Wal(RecoveredLogs::default()))
+            Ok((CheckResult::Wal(RecoveredLogs::default()), None))
         };
     }
     let db = open_read_only(layout, &Budget::of(options.memory_budget))?;
     let found = db.inner.latest_sequence_number();
-    if found < mark.sequence() {
+    if found < marked {
         return Err(OpenError::LostWrites {
             dir: layout.dir.clone(),
             found,
-            marked: mark.sequence(),
+            marked,
         });
     }
     let meta = layout.read_meta(&db)?.map(|(meta, _)| meta);
@@ -173,8 +176,6 @@ pub(crate) fn check_before_opening(
     if let Some((name, how)) = database_files::harmed(&db.inner).map_err(unlisted)? {
         return Err(incomplete(&format!("the file `db/{name}` was {how}")));
     }
-    database_files::delete_unfinished_blobs(&db.inner)
-        .map_err(|error| layout.io("deleting unfinished blob files", error))?;
     let lost = |what: &str| OpenError::LostFrames {
         dir: layout.dir.clone(),
         what: what.to_owned(),
@@ -185,7 +186,7 @@ pub(crate) fn check_before_opening(
                 "its database (folder `db`) is older than its log files (folder `batches`)",
             ));
         }
-        return find_partitions(layout, &db).map(CheckResult::Wal);
+        return Ok((CheckResult::Wal(find_partitions(layout, &db)?), Some((db, meta))));
     };
     let mark = log_mark.ok_or_else(|| {
         incomplete("the file `batches/mark` is missing, so the broker cannot check for lost writes")
@@ -195,14 +196,15 @@ pub(crate) fn check_before_opening(
         return Err(incomplete(&what));
     }
     let scan = replay::scan(&db, directory, marked_frame).map_err(|error| layout.store_error(error))?;
-    match scan.damage() {
-        Some(what) => Err(lost(what)),
-        None => Ok(CheckResult::LogFiles(Box::new(Replay {
-            scan,
-            directory,
-            mark,
-        }))),
+    if let Some(what) = scan.damage() {
+        return Err(lost(what));
     }
+    let replay = Box::new(Replay {
+        scan,
+        directory,
+        mark,
+    });
+    Ok((CheckResult::LogFiles(replay), Some((db, meta))))
 }
 
 /// Reads the directory's identity, or assigns a fresh directory to this broker. Also returns the

@@ -50,7 +50,7 @@ impl SyncMark {
 
     /// Reads the sequence number from a sync mark without modifying the file, which another process
     /// may have open.
-    pub(crate) fn peek(path: &Path) -> io::Result<u64> {
+    pub fn peek(path: &Path) -> io::Result<u64> {
         Ok(Self::read(path, File::open(path)?)?.sequence)
     }
 

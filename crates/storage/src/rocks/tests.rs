@@ -9,6 +9,7 @@ mod lifecycle;
 mod log_files;
 mod other_programs;
 mod reads;
+mod rebuilds;
 mod refusals;
 mod repairs;
 mod replaced;

@@ -156,8 +156,24 @@ impl TimeCursor {
         batch: &BatchToAppend,
         append_ms: i64,
     ) {
-        self.largest_ms = self.largest_ms.max(batch.info.max_timestamp_ms);
-        self.bytes_since_entry += batch.bytes.len() as u64;
+        let found = (
+            batch.info.base_offset,
+            batch.info.max_timestamp_ms,
+            batch.bytes.len(),
+        );
+        self.count(changes, local, found, append_ms);
+    }
+
+    /// Like `advance`, for a batch of which the base offset, largest timestamp and size are known.
+    pub(crate) fn count(
+        &mut self,
+        changes: &mut Changes,
+        local: LocalPartition,
+        (base, max_timestamp_ms, bytes): (Offset, i64, usize),
+        append_ms: i64,
+    ) {
+        self.largest_ms = self.largest_ms.max(max_timestamp_ms);
+        self.bytes_since_entry += bytes as u64;
         self.append_ms = append_ms;
         let since_ms = *self.since_ms.get_or_insert(append_ms);
         // `abs_diff` also triggers an entry if the clock jumped far back. Otherwise the time limit
@@ -167,7 +183,7 @@ impl TimeCursor {
                 interval_bytes: self.bytes_since_entry,
                 append_ms: Some(append_ms),
             };
-            let key = keys::time_key(local, self.largest_ms, batch.info.base_offset);
+            let key = keys::time_key(local, self.largest_ms, base);
             changes.put(Family::Times, &key, &codec::encode_time_entry(entry));
             self.indexed_bytes = self.indexed_bytes.saturating_add(self.bytes_since_entry);
             self.bytes_since_entry = 0;

@@ -265,7 +265,7 @@ impl Writer {
         let shared = Arc::clone(&self.shared);
         if !stage.changes.is_empty() {
             point("crash:storage/write/begun");
-            shared.engine.write(stage.changes, sync)?;
+            shared.engine.write_batches(stage.changes, sync, &shared.tails)?;
             point(if sync {
                 "crash:storage/write/synced-alone"
             } else {

@@ -42,6 +42,9 @@ pub(crate) struct Flags {
     /// Copy what the broker has, even if it is behind or has damaged batches. Needs no connection
     #[arg(long)]
     as_is: bool,
+    /// Succeed although the broker lacks some partitions, and no bucket saves the whole cluster
+    #[arg(long)]
+    accept_different_times: bool,
     #[command(flatten)]
     output: OutputFlag,
     #[command(flatten)]
@@ -168,7 +171,14 @@ pub(crate) fn run(flags: &Flags) -> Result<()> {
         owner.broker,
         shown.path.display()
     );
-    output::done(flags.output.output, &shown, &sentence)
+    output::done(flags.output.output, &shown, &sentence)?;
+    if shown.absent.is_empty() || image.bucket.is_active() || flags.accept_different_times {
+        return Ok(());
+    }
+    let text = "this backup is saved, but cannot restore the cluster, and backups of several brokers show \
+                different times, so they can lose messages that were passed on between them; give the cluster a \
+                bucket, which may be a shared directory, or pass --accept-different-times";
+    Err(Failure::new(Exit::Unhealthy, text).into())
 }
 
 /// Fills the folder `next`. A file that has the content of its namesake in `known` is linked.

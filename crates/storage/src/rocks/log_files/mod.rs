@@ -70,10 +70,19 @@ pub(crate) fn path(folder: &Path, file: u32) -> PathBuf {
 
 /// Returns the number in a file's header, if the file is a log file of `directory`.
 pub(crate) fn number_of(path: &Path, directory: DirectoryId) -> Option<u32> {
+    let (owner, first) = identify(path)?;
+    (owner == directory).then_some(first.file)
+}
+
+/// Returns the data directory that a log file's header names, and the place of its first frame.
+pub(crate) fn identify(path: &Path) -> Option<(DirectoryId, Position)> {
     let mut bytes = [0; headers::FILE_HEADER_BYTES];
     File::open(path).ok()?.read_exact(&mut bytes).ok()?;
     let header = headers::FileHeader::decode(&bytes)?;
-    (header.directory == directory).then_some(header.file)
+    Some((
+        header.directory,
+        Position::first_in(header.file, header.first_frame),
+    ))
 }
 
 /// True if a failed access means that the file is unusable. Only a shortage of descriptors or

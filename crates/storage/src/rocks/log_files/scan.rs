@@ -90,13 +90,14 @@ impl Scan {
         self.end.frame <= frame
     }
 
-    /// Returns the intact frames after the frame at which the scan started, each with the extent of
-    /// its index changes.
+    /// Returns the intact frames, each with the extent of its index changes.
+    pub(crate) fn frames(&self) -> impl Iterator<Item = (Position, Extent)> {
+        self.frames.iter().map(|frame| (frame.at, frame.changes()))
+    }
+
+    /// Like `frames`, without the frame at which the scan started.
     pub(crate) fn later_frames(&self) -> impl Iterator<Item = (Position, Extent)> {
-        self.frames
-            .iter()
-            .skip(1)
-            .map(|frame| (frame.at, frame.changes()))
+        self.frames().skip(1)
     }
 
     /// Returns the total size of the intact frames after the frame at which the scan started, in
