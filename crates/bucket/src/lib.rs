@@ -22,6 +22,7 @@ mod footers;
 pub mod fuzz;
 mod keys;
 mod names;
+mod patience;
 mod reader;
 pub mod segment;
 mod settings;

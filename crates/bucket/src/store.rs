@@ -17,6 +17,7 @@ use crate::cloud::Cloud;
 use crate::credentials::Credentials;
 use crate::directory::Directory;
 use crate::keys::Keys;
+use crate::patience::Patience;
 use crate::segment::verify;
 use crate::settings::{CloudLocation, Location, Settings, SettingsError};
 use crate::status::{Monitor, Operation};
@@ -70,6 +71,7 @@ pub(crate) struct Store {
     backend: Mutex<Backend>,
     keys: Mutex<Arc<Keys>>,
     lanes: [Arc<Semaphore>; LANES.len()],
+    patience: Patience,
 }
 
 impl Store {
@@ -91,6 +93,7 @@ impl Store {
             settings: settings.clone(),
             runtime,
             monitor: Monitor::default(),
+            patience: Patience::default(),
             backend: Mutex::new(backend),
             keys: Mutex::new(keys),
             lanes: LANES.map(|(_, count)| Arc::new(Semaphore::new(count))),
@@ -160,7 +163,8 @@ impl Store {
         work: BoxFuture<'static, Result<T, BucketError>>,
     ) -> Result<T, BucketError> {
         let (operation, turns) = (LANES[lane as usize].0, Arc::clone(&self.lanes[lane as usize]));
-        let (flight, limit) = (self.monitor.begin(), self.settings.request_timeout);
+        let (flight, began) = (self.monitor.begin(), std::time::Instant::now());
+        let limit = self.patience.limit(self.settings.request_timeout, bytes);
         let task = self.runtime.spawn(async move {
             let in_turn = async {
                 let _turn = turns.acquire().await;
@@ -175,6 +179,13 @@ impl Store {
         let result = AbortOnDropHandle::new(task)
             .await
             .unwrap_or_else(|_| Err(closed()));
+        if result
+            .as_ref()
+            .err()
+            .is_none_or(|error| error.kind == FailureKind::Timeout)
+        {
+            self.patience.note(bytes, began.elapsed());
+        }
         let result = result.map_err(|mut cause| {
             // A store that loses what it has just acknowledged does not work.
             if cause.kind.is_loss() && !matches!(lane, Lane::Read | Lane::Download | Lane::Copy) {

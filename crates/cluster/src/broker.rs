@@ -52,9 +52,16 @@ pub enum DiskPace {
     Damaged,
     /// The broker refuses produces for lack of room. It leads only if no other in-sync replica can.
     Full,
+    /// The broker no longer replicates either, and leaves every ISR that is large enough without it.
+    FullAndOut,
 }
 
 impl DiskPace {
+    /// True if the disk is marked as full.
+    pub const fn is_full(self) -> bool {
+        matches!(self, Self::Full | Self::FullAndOut)
+    }
+
     /// True if the disk is marked as slow.
     pub const fn is_slow(self) -> bool {
         matches!(self, Self::Slow | Self::SlowAndOut)

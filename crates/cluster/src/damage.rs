@@ -10,10 +10,11 @@ use crate::image::ClusterImage;
 use crate::level::{FOURTH, SEVENTH};
 
 /// Returns the mark that a broker must propose for itself, if the image does not show its state.
+/// `room` is the mark for its free space.
 pub fn due_mark(
     image: &ClusterImage,
     broker: BrokerIncarnation,
-    (is_damaged, is_full): (bool, bool),
+    (is_damaged, room): (bool, DiskPace),
 ) -> Option<DiskPace> {
     let known = image
         .broker(broker.broker)
@@ -21,7 +22,7 @@ pub fn due_mark(
     let due = match known.disk {
         _ if is_damaged => DiskPace::Damaged,
         slow if slow.is_slow() => slow,
-        _ if is_full && image.feature_level >= SEVENTH => DiskPace::Full,
+        _ if image.feature_level >= SEVENTH => room,
         _ => DiskPace::Healthy,
     };
     (due != known.disk).then_some(due)
@@ -34,7 +35,7 @@ pub fn has_successor(image: &ClusterImage, partition: TopicIdPartition, broker: 
         *member != broker
             && image
                 .broker(*member)
-                .is_some_and(|known| matches!(known.disk, DiskPace::Healthy | DiskPace::Full))
+                .is_some_and(|known| known.disk == DiskPace::Healthy || known.disk.is_full())
     };
     image.feature_level >= FOURTH
         && image

@@ -340,11 +340,13 @@ impl ClusterImage {
         self.brokers.get(&id).is_some_and(|broker| broker.should_lead())
     }
 
-    /// Returns the active broker, if any, that is marked `SlowAndOut`. Because of its slow disk,
-    /// that broker is excluded from every ISR that stays large enough without it.
+    /// Returns the active broker, if any, whose slow or full disk would delay every
+    /// acknowledgement. It is excluded from every ISR that stays large enough without it.
     pub fn excluded_slow_broker(&self) -> Option<BrokerId> {
         let mut brokers = self.brokers.values();
-        let found = brokers.find(|broker| broker.disk == DiskPace::SlowAndOut && broker.is_active());
+        let found = brokers.find(|broker| {
+            matches!(broker.disk, DiskPace::SlowAndOut | DiskPace::FullAndOut) && broker.is_active()
+        });
         found.map(|broker| broker.id)
     }
 

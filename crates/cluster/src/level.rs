@@ -300,7 +300,7 @@ fn required_level(command: &Command) -> Option<(FeatureLevel, String)> {
         Command::MarkBroker(mark) if mark.disk == DiskPace::Damaged => {
             return Some((FOURTH, "marking a broker as damaged".to_owned()));
         }
-        Command::MarkBroker(mark) if mark.disk == DiskPace::Full => {
+        Command::MarkBroker(mark) if mark.disk.is_full() => {
             return Some((SEVENTH, "marking a broker as full".to_owned()));
         }
         Command::ElectLeadersOf(_) => {

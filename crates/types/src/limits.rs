@@ -7,6 +7,9 @@ use std::time::Duration;
 pub const MAX_MAX_MESSAGE_BYTES: u32 = 16 * 1024 * 1024;
 /// Maximum size of a gRPC message that a broker accepts from a client or peer, in bytes.
 pub const MAX_GRPC_MESSAGE_BYTES: usize = 64 * 1024 * 1024;
+/// Time allowed for a call between brokers that may carry the largest batch, which needs over two
+/// minutes at 1 Mbit/s. A connection whose peer is silent ends much sooner.
+pub const TRANSFER_TIMEOUT: Duration = Duration::from_mins(3);
 /// Maximum number of partitions in a topic.
 pub const MAX_PARTITIONS_PER_TOPIC: u32 = 10_000;
 /// Maximum number of partitions in a cluster without logins, and about that of one user.

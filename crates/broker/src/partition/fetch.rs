@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,7 +16,7 @@ use tidelog_types::{AppendTimes, Isolation, LeaderEpoch, Offset, Refusal};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::cold::DOWNLOAD_WAIT;
-use super::fetch_budget::{FetchBudget, FetchPermit};
+use super::fetch_budget::{FetchBudget, FetchPermit, SMALL_BYTES};
 use super::high_watermark::ChangeWaiter;
 use super::partition::Partition;
 
@@ -306,7 +307,15 @@ async fn read_within(
                 Ok(PartitionData::empty(read))
             }
             (Ok(read), Ok(fetch)) => {
-                let data = fetch.partition.read(party, read, fetch.max_bytes.min(room)).await;
+                let mut limit = fetch.max_bytes.min(room);
+                if limit > 0
+                    && let Some(bytes) = fetch.partition.batch_bytes(party, read.from).await
+                    && bytes > room
+                    && (total > 0 || !budget.admits(party, &mut permit, bytes))
+                {
+                    (limit, missing_bytes) = (0, (total == 0).then_some(bytes));
+                }
+                let data = fetch.partition.read(party, read, limit).await;
                 data.map(|(mut data, download)| {
                     downloads.extend(download.map(|download| (partitions.len(), download)));
                     let bytes = data.size_bytes();
@@ -468,6 +477,13 @@ impl Partition {
             Lookup::Hit(found) => (found, None),
             Lookup::Miss(download) => (ReadBatches::default(), Some(download)),
         };
+        if found
+            .batches
+            .first()
+            .is_some_and(|batch| batch.len() > SMALL_BYTES)
+        {
+            self.has_large_batches.store(true, Ordering::Relaxed);
+        }
         let data = PartitionData {
             batches: found.batches,
             next_offset: found.next.max(read.from),

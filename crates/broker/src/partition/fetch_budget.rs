@@ -12,7 +12,7 @@ const MAX_WAIT: Duration = Duration::from_secs(1);
 
 /// Largest response that is served although the budget is used up, in bytes. It lets consumers of
 /// batches of the default size go on beside others that do not read their responses.
-const SMALL_BYTES: usize = 2 * 1024 * 1024;
+pub(super) const SMALL_BYTES: usize = 2 * 1024 * 1024;
 
 /// Memory budget for fetch responses. A response counts against it from the time its batches are
 /// read until the transport has sent them.

@@ -23,6 +23,8 @@ pub struct Partition {
     /// True while only the topic's mirror may append.
     pub(super) is_mirrored: AtomicBool,
     pub(super) has_append_time: AtomicBool,
+    /// True once a fetch has met a batch that it may read only with memory for it.
+    pub(super) has_large_batches: AtomicBool,
     /// The offset below which the log is compacted, and the time when the rest is overdue.
     pub(super) compacted: Mutex<(Offset, i64)>,
     /// The store's id for the log.
@@ -48,6 +50,7 @@ impl Partition {
             topic: OnceLock::new(),
             is_mirrored: AtomicBool::new(false),
             has_append_time: AtomicBool::new(false),
+            has_large_batches: AtomicBool::new(false),
             compacted: Mutex::default(),
             local,
             traffic: context.traffic.of(id.topic_id),

@@ -1,6 +1,7 @@
 //! Reads a log's batches, with or without those of aborted transactions (R23).
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use tidelog_fair::Party;
@@ -30,6 +31,19 @@ impl Partition {
             .readers
             .run(party, move || store.read(local, from, until, max_bytes))
             .await
+    }
+
+    /// Returns the size of the batch at `offset` before it is read, in a log with large batches.
+    pub(super) async fn batch_bytes(&self, party: &Party, offset: Offset) -> Option<usize> {
+        if !self.has_large_batches.load(Ordering::Relaxed) {
+            return None;
+        }
+        let (store, local) = (Arc::clone(&self.context.store), self.local);
+        let found = self
+            .context
+            .readers
+            .run(party, move || Ok(store.batch_bytes(local, offset)));
+        found.await.ok()?
     }
 
     /// Returns the aborts among the batches that were read from `from` on, below the stable offset.

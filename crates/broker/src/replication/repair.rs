@@ -10,6 +10,7 @@ use tidelog_metadata::Metadata;
 use tidelog_metadata::peer::Lane;
 use tidelog_proto::internal::v1 as proto;
 use tidelog_replica::compaction::CleanableRange;
+use tidelog_types::limits::TRANSFER_TIMEOUT;
 use tidelog_types::{BrokerId, Offset};
 use tokio::time::{Instant, timeout};
 
@@ -22,7 +23,6 @@ use crate::ticks;
 const INTERVAL: Duration = Duration::from_millis(250);
 /// Failed repairs are tried again after a pause that doubles within these bounds.
 const PAUSE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_mins(1));
-const READ_TIMEOUT: Duration = Duration::from_secs(5);
 /// Damage rarely comes alone, so this much is read after each repaired batch.
 const AHEAD_BYTES: usize = 1024 * 1024;
 /// Maximum number of holes that one log fills before the others have their turn.
@@ -160,7 +160,7 @@ async fn read(
         from_offset: offsets.start.0,
         until_offset: offsets.end.0,
     };
-    match timeout(READ_TIMEOUT, client.read_stored(request)).await {
+    match timeout(TRANSFER_TIMEOUT, client.read_stored(request)).await {
         Ok(Ok(response)) => Ok(response.into_inner().batches),
         Ok(Err(status)) if status.code() == tonic::Code::Unimplemented => {
             Err("its version cannot help with repairs".to_owned())

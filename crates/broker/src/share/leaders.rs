@@ -9,6 +9,7 @@ use tidelog_share::Span;
 use tidelog_share::command::AuditResult;
 use tidelog_share::scan::{Scan, ScanResult};
 use tidelog_types::advice::Explanation;
+use tidelog_types::limits::{MAX_MAX_MESSAGE_BYTES, TRANSFER_TIMEOUT};
 use tidelog_types::{BrokerId, ErrorCode, LeaderEpoch, Offset, RecordOffset, Refusal, TopicIdPartition};
 use tokio::time::timeout;
 
@@ -270,10 +271,19 @@ impl PartitionLeaders {
 
     /// Makes a call that itself waits for up to `wait`.
     async fn call(&self, leader: BrokerId, call: Call, wait: Duration) -> Result<Answer, Refusal> {
+        let transfer = match &call {
+            Call::Read(read) if !matches!(read.content, Content::Nothing) => TRANSFER_TIMEOUT,
+            Call::Publish(_, batch) | Call::PublishOnce(_, batch) => {
+                TRANSFER_TIMEOUT * batch.len() as u32 / MAX_MAX_MESSAGE_BYTES
+            }
+            _ => Duration::ZERO,
+        };
         let calling = self.brokers.call(leader, call);
-        timeout(wait + TIMEOUT, calling).await.unwrap_or_else(|_| {
-            let text = format!("broker {leader}, the partition's leader, did not answer in time");
-            Err(Refusal::new(ErrorCode::RequestTimedOut, text).with_advice("check its health"))
-        })
+        timeout(wait + transfer + TIMEOUT, calling)
+            .await
+            .unwrap_or_else(|_| {
+                let text = format!("broker {leader}, the partition's leader, did not answer in time");
+                Err(Refusal::new(ErrorCode::RequestTimedOut, text).with_advice("check its health"))
+            })
     }
 }

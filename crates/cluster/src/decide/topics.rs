@@ -11,7 +11,6 @@ use tidelog_types::{
 
 use super::{Decision, brokers, partition_change, partition_change_or_epoch, refuse, user_topic};
 use crate::archives;
-use crate::broker::DiskPace;
 use crate::change::Change;
 use crate::command::{AddPartitions, AlterTopicConfigs, CreateTopic};
 use crate::configs::{MIN_INSYNC_REPLICAS, TopicConfigs};
@@ -220,7 +219,7 @@ fn new_partition(
     configs: &TopicConfigs,
     created_ms: i64,
 ) -> PartitionRegistration {
-    let is_full = |id: &BrokerId| image.broker(*id).is_some_and(|own| own.disk == DiskPace::Full);
+    let is_full = |id: &BrokerId| image.broker(*id).is_some_and(|own| own.disk.is_full());
     let has_marked = (replicas.iter()).any(|id| image.sickness(*id).is_some() || is_full(id));
     let whole = PartitionRegistration {
         isr: replicas.clone(),

@@ -325,6 +325,7 @@ pub(super) const fn disk_to(disk: DiskPace) -> pb::DiskPace {
         DiskPace::SlowAndOut => pb::DiskPace::SlowAndOut,
         DiskPace::Damaged => pb::DiskPace::Damaged,
         DiskPace::Full => pb::DiskPace::Full,
+        DiskPace::FullAndOut => pb::DiskPace::FullAndOut,
     }
 }
 
@@ -335,6 +336,7 @@ pub(super) fn disk_from(disk: i32) -> Result<DiskPace, DecodeError> {
         Ok(pb::DiskPace::SlowAndOut) => DiskPace::SlowAndOut,
         Ok(pb::DiskPace::Damaged) => DiskPace::Damaged,
         Ok(pb::DiskPace::Full) => DiskPace::Full,
+        Ok(pb::DiskPace::FullAndOut) => DiskPace::FullAndOut,
         Err(_) => return Err(DecodeError::Field("disk")),
     })
 }

@@ -1,6 +1,6 @@
 //! Marks this broker in the metadata while it knows of damage in its logs, or its disk is full. A
-//! marked broker leads a partition only if no unmarked in-sync replica can. The mark takes it out
-//! of no ISR, because its records are still good copies.
+//! marked broker leads a partition only if no unmarked in-sync replica can. Its records are still
+//! good copies, so it leaves its ISRs only once it has no room to replicate.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use tidelog_broker::partition::{DiskRoom, DiskUse, ReplicaManager};
 use tidelog_broker::ticks;
 use tidelog_cluster::command::MarkBroker;
 use tidelog_cluster::ids::BrokerIncarnation;
-use tidelog_cluster::{Command, damage};
+use tidelog_cluster::{Command, DiskPace, damage};
 use tidelog_metadata::Metadata;
 use tidelog_types::advice::HasAdvice;
 
@@ -22,7 +22,7 @@ const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Keeps the mark up to date until the future is dropped. A new registration starts without it.
 pub(in crate::server) async fn keep(metadata: Metadata, replicas: Arc<ReplicaManager>, room: impl DiskRoom) {
     let mut checks = ticks::every(INTERVAL);
-    let (mut was_damaged, mut is_full) = (false, false);
+    let (mut was_damaged, mut mark) = (false, DiskPace::Healthy);
     loop {
         checks.tick().await;
         let found = replicas.damage();
@@ -44,9 +44,17 @@ pub(in crate::server) async fn keep(metadata: Metadata, replicas: Arc<ReplicaMan
             _ => {}
         }
         was_damaged = found.is_some();
-        // It leads again only with the room that a move needs, so that leaders do not flap.
-        let purpose = if is_full { DiskUse::Move } else { DiskUse::Produce };
-        is_full = !room.admits(purpose, BATCH_BYTES);
+        // Each mark ends only with more room than it began with, so that it does not flap.
+        let (leads, follows) = match mark {
+            DiskPace::FullAndOut => (DiskUse::Move, DiskUse::Produce),
+            DiskPace::Full => (DiskUse::Move, DiskUse::Replication),
+            _ => (DiskUse::Produce, DiskUse::Replication),
+        };
+        mark = match [leads, follows].map(|purpose| room.admits(purpose, BATCH_BYTES)) {
+            [_, false] => DiskPace::FullAndOut,
+            [false, true] => DiskPace::Full,
+            [true, true] => DiskPace::Healthy,
+        };
         let Some(epoch) = replicas.broker_epoch() else {
             continue;
         };
@@ -54,7 +62,7 @@ pub(in crate::server) async fn keep(metadata: Metadata, replicas: Arc<ReplicaMan
             broker: metadata.broker(),
             epoch,
         };
-        let Some(disk) = damage::due_mark(&metadata.image(), broker, (was_damaged, is_full)) else {
+        let Some(disk) = damage::due_mark(&metadata.image(), broker, (was_damaged, mark)) else {
             continue;
         };
         let command = Command::MarkBroker(MarkBroker { broker, disk });

@@ -170,7 +170,7 @@ fn damaged_broker_hands_over_unless_no_whole_replica_is_left() {
     let leader = |log: &Log| log.incarnation(log.partition().leader.unwrap().get());
     let mark = |broker, disk| Command::MarkBroker(MarkBroker { broker, disk });
     let first = leader(&log);
-    assert_eq!(due_mark(&log.image, first, (true, false)), None);
+    assert_eq!(due_mark(&log.image, first, (true, DiskPace::Healthy)), None);
     assert!(!has_successor(&log.image, partition, first.broker));
     assert_eq!(
         log.code(mark(first, DiskPace::Damaged)),
@@ -181,14 +181,17 @@ fn damaged_broker_hands_over_unless_no_whole_replica_is_left() {
     for moves in [true, true, false] {
         let damaged = leader(&log);
         assert_eq!(has_successor(&log.image, partition, damaged.broker), moves);
-        let disk = due_mark(&log.image, damaged, (true, false)).unwrap();
+        let disk = due_mark(&log.image, damaged, (true, DiskPace::Healthy)).unwrap();
         log.apply(mark(damaged, disk)).unwrap();
         log.apply(Command::ElectPreferredLeaders).unwrap();
         assert_eq!((leader(&log) != damaged, log.partition().isr.len()), (moves, 3));
-        assert_eq!(due_mark(&log.image, damaged, (true, false)), None);
+        assert_eq!(due_mark(&log.image, damaged, (true, DiskPace::Healthy)), None);
     }
-    log.apply(mark(first, due_mark(&log.image, first, (false, false)).unwrap()))
-        .unwrap();
+    log.apply(mark(
+        first,
+        due_mark(&log.image, first, (false, DiskPace::Healthy)).unwrap(),
+    ))
+    .unwrap();
     assert_eq!(leader(&log), first);
 }
 
