@@ -11,10 +11,11 @@ mod dialler;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, Interest};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::{Builder, Runtime};
@@ -30,6 +31,8 @@ use crate::ports::{self, ReservedPort};
 
 /// Maximum number of bytes in one read.
 const CHUNK: usize = 64 * 1024;
+/// The same while a direction is narrow, so that its connections take turns.
+const NARROW_CHUNK: usize = 2048;
 /// Maximum number of reads that are under way in a slow direction of a connection.
 const DELAYED_CHUNKS: usize = 256;
 
@@ -54,11 +57,35 @@ struct Cuts {
     /// Nothing passes on connections that the first broker opened to the second.
     dials: BTreeSet<Direction>,
     delays: BTreeMap<Direction, Duration>,
+    narrows: BTreeMap<Direction, Arc<Bottleneck>>,
+}
+
+/// A line that several connections share.
+#[derive(Debug)]
+pub struct Bottleneck {
+    bytes_per_second: u32,
+    /// The time at which the line is free, and the bytes that it has taken.
+    taken: Mutex<(Instant, usize)>,
+}
+
+impl Bottleneck {
+    /// Returns the number of bytes that have passed.
+    pub fn carried_bytes(&self) -> usize {
+        self.taken.lock().1
+    }
+
+    /// Returns the time at which these bytes have passed.
+    fn take(&self, bytes: usize) -> Instant {
+        let mut taken = self.taken.lock();
+        let time = Duration::from_secs(bytes as u64) / self.bytes_per_second;
+        *taken = (taken.0.max(Instant::now()) + time, taken.1 + bytes);
+        taken.0
+    }
 }
 
 impl Cuts {
     fn is_empty(&self) -> bool {
-        self.ways.is_empty() && self.dials.is_empty() && self.delays.is_empty()
+        self.ways.is_empty() && self.dials.is_empty() && self.delays.is_empty() && self.narrows.is_empty()
     }
 
     /// Returns true if bytes may travel in the direction `way` on a connection that was opened in
@@ -181,6 +208,22 @@ impl Links {
             .send_modify(|cut| cut.delays.extend(ways.into_iter().map(|way| (way, delay))));
     }
 
+    /// Makes the traffic in these directions share one line of this speed.
+    pub fn narrow(
+        &self,
+        ways: impl IntoIterator<Item = Direction>,
+        bytes_per_second: u32,
+    ) -> Arc<Bottleneck> {
+        let taken = Mutex::new((Instant::now(), 0));
+        let line = Arc::new(Bottleneck {
+            bytes_per_second,
+            taken,
+        });
+        let narrows = ways.into_iter().map(|way| (way, Arc::clone(&line)));
+        self.cuts.send_modify(|cut| cut.narrows.extend(narrows));
+        line
+    }
+
     /// Heals all cuts and delays.
     pub fn heal(&self) {
         self.cuts.send_replace(Cuts::default());
@@ -205,8 +248,8 @@ enum Leg {
 }
 
 impl Route {
-    /// Waits until bytes may travel, and returns their delay.
-    async fn wait_open(&self, dialler: &Dialler, leg: Leg) -> Result<Option<Duration>> {
+    /// Waits until so many bytes may travel, and returns their delay.
+    async fn wait_open(&self, dialler: &Dialler, leg: Leg, bytes: usize) -> Result<Option<Duration>> {
         if self.cuts.borrow().is_empty() {
             return Ok(None);
         }
@@ -216,8 +259,17 @@ impl Route {
             Leg::Back => (opened.1, opened.0),
         };
         let mut cuts = self.cuts.clone();
-        let open = cuts.wait_for(|cuts| cuts.passes(opened, way)).await?;
-        Ok(open.delays.get(&way).copied())
+        let (delay, passed) = {
+            let open = cuts.wait_for(|cuts| cuts.passes(opened, way)).await?;
+            (
+                open.delays.get(&way).copied(),
+                open.narrows.get(&way).map(|line| line.take(bytes)),
+            )
+        };
+        if let Some(passed) = passed {
+            sleep_until(passed).await;
+        }
+        Ok(delay)
     }
 }
 
@@ -242,7 +294,7 @@ async fn forward_connection(stream: TcpStream, route: Route) {
     };
     // A TCP handshake needs both directions.
     for leg in [Leg::There, Leg::Back] {
-        if route.wait_open(&dialler, leg).await.is_err() {
+        if route.wait_open(&dialler, leg, 0).await.is_err() {
             return;
         }
     }
@@ -285,9 +337,14 @@ async fn pass(
     let read = async move {
         let mut bytes = vec![0; CHUNK];
         loop {
-            let count = from.read(&mut bytes).await.unwrap_or(0);
+            let room = if route.cuts.borrow().narrows.is_empty() {
+                CHUNK
+            } else {
+                NARROW_CHUNK
+            };
+            let count = from.read(&mut bytes[..room]).await.unwrap_or(0);
             // A cut also hides the end of the connection.
-            let delay = route.wait_open(dialler, leg).await?;
+            let delay = route.wait_open(dialler, leg, count).await?;
             if count == 0 {
                 return anyhow::Ok(());
             }
@@ -347,9 +404,9 @@ mod tests {
     async fn dialler_is_looked_up_only_during_a_cut() {
         let (cutter, cuts) = watch::channel(Cuts::default());
         let (route, dialler) = connection(None, cuts).await;
-        assert_eq!(route.wait_open(&dialler, Leg::There).await.unwrap(), None);
+        assert_eq!(route.wait_open(&dialler, Leg::There, 0).await.unwrap(), None);
         cutter.send_modify(|cuts| cuts.ways.extend([(2, 1)]));
-        route.wait_open(&dialler, Leg::There).await.unwrap_err();
+        route.wait_open(&dialler, Leg::There, 0).await.unwrap_err();
     }
 
     #[tokio::test]

@@ -120,3 +120,45 @@ pub fn exchange(tidelog: &Program, program: &dyn Fn() -> Command, urls: &str, pr
     );
     Ok(())
 }
+
+/// Registers an Avro schema whose documentation has about `bytes` of text that cannot be compressed.
+/// Returns the start of that text.
+pub fn register_large(tidelog: &Program, scratch: &Path, subject: &str, bytes: usize) -> Result<String> {
+    let words = std::iter::repeat_with(|| format!("{:016x}", rand::random::<u64>()));
+    let doc: String = words.take(bytes / 16).collect();
+    let schema = serde_json::json!({"type": "record", "name": "Large", "doc": doc, "fields": []});
+    let file = scratch.join(format!("{subject}.avsc"));
+    std::fs::write(&file, schema.to_string())?;
+    tidelog.ok(&["schema", "register", subject, &file.to_string_lossy()])?;
+    Ok(doc[..32].to_owned())
+}
+
+/// Registers a schema and deletes it permanently, which cuts the metadata log. Waits until no
+/// metadata file of these brokers has its text.
+pub async fn cut_metadata_log(cluster: &Cluster, brokers: &[u32]) -> Result<()> {
+    let tidelog = Program::of(cluster);
+    let text = register_large(&tidelog, cluster.folder(), "removed", 4096)?;
+    tidelog.ok(&["schema", "delete", "removed", "--yes"])?;
+    tidelog.ok(&["schema", "delete", "removed", "--permanent", "--yes"])?;
+    crate::wait::until(
+        "the schema's text to be gone",
+        crate::cluster::READY,
+        async || {
+            for broker in cluster
+                .brokers()
+                .iter()
+                .filter(|broker| brokers.contains(&broker.id))
+            {
+                for folder in ["metadata/db", "metadata/snapshots"] {
+                    for file in std::fs::read_dir(broker.data_dir().join(folder))? {
+                        let path = file?.path();
+                        let has_text = String::from_utf8_lossy(&std::fs::read(&path)?).contains(&text);
+                        ensure!(!has_text, "{} has it", path.display());
+                    }
+                }
+            }
+            Ok(())
+        },
+    )
+    .await
+}

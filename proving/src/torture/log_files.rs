@@ -15,6 +15,7 @@ use rand::seq::IndexedRandom;
 use tidelog_client::{Client, NewTopic, OffsetAt, Record};
 use tidelog_tests::cluster::{Broker, Cluster, READY};
 use tidelog_tests::disks::{SlowDisks, log_files};
+use tidelog_tests::small_disk::SmallDisk;
 use tidelog_tests::{replicas, wait};
 use tidelog_toolkit::admin::AdminExt as _;
 
@@ -94,6 +95,21 @@ impl Harm {
         );
         Ok(())
     }
+}
+
+/// Mounts an empty disk over a running broker's directory until the broker has stopped by itself.
+pub(super) async fn mount_over(broker: &mut Broker) -> Result<()> {
+    let _disk = SmallDisk::mount(broker.data_dir(), 64)?;
+    let code = broker
+        .wait_ended(NOTICED)
+        .await
+        .context("a broker runs on below a mount")?;
+    let written: Vec<_> = std::fs::read_dir(broker.data_dir())?.collect();
+    ensure!(
+        code == Some(FAILED) && written.is_empty(),
+        "it ended with {code:?}, and wrote {written:?}"
+    );
+    Ok(())
 }
 
 /// Starts a broker after a fault of its files, and replaces its directory if it is refused.

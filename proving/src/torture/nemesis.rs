@@ -146,6 +146,10 @@ pub enum Fault {
     StutterAndKill,
     /// Delays all traffic from one broker to the others.
     SlowLink,
+    /// All traffic to one broker shares 1 Mbit/s, and is delayed.
+    NarrowLink,
+    /// An empty disk is mounted over one running broker's data directory.
+    MountOver,
     /// Two brokers join, and one of the five is lost with its data. The cluster must replace its
     /// replicas.
     LoseBroker,
@@ -155,7 +159,7 @@ pub enum Fault {
 }
 
 impl Fault {
-    const ALL: [(Self, u32); 30] = [
+    const ALL: [(Self, u32); 32] = [
         (Self::Kill, 5),
         (Self::KillTwo, 2),
         (Self::KillAll, 2),
@@ -185,6 +189,8 @@ impl Fault {
         (Self::Stutter, 4),
         (Self::StutterAndKill, 3),
         (Self::SlowLink, 3),
+        (Self::NarrowLink, 3),
+        (Self::MountOver, 2),
         (Self::LoseBroker, 1),
     ];
 
@@ -219,6 +225,8 @@ impl Fault {
             Self::Stutter => "stutter",
             Self::StutterAndKill => "stutter and kill",
             Self::SlowLink => "slow a link down",
+            Self::NarrowLink => "narrow a link",
+            Self::MountOver => "mount a disk over a data directory",
             Self::LoseBroker => "lose one broker of five",
             Self::KillUploader => "kill between upload and commit",
         }
@@ -432,6 +440,16 @@ impl Nemesis {
                 self.stutter(one)?;
                 tokio::time::sleep(Duration::from_millis(random.random_range(SECOND_FAULT_MS))).await;
                 self.kill(&[other])
+            }
+            Fault::NarrowLink => {
+                self.links.slow_down(to(one), Duration::from_millis(100));
+                self.links.narrow(to(one), 125_000);
+                Ok(())
+            }
+            Fault::MountOver => {
+                log_files::mount_over(self.cluster.broker(one)).await?;
+                self.links.close(one);
+                Ok(())
             }
             Fault::SlowLink => {
                 let delay = Duration::from_millis(random.random_range(SLOW_LINK_MS));

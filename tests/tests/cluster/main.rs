@@ -4,6 +4,7 @@
 mod administration;
 mod amqp;
 mod backup;
+mod bad_hosts;
 mod bad_input;
 mod bucket;
 mod command_line;
@@ -35,6 +36,7 @@ mod shop;
 mod sick;
 mod sign_on;
 mod signals;
+mod slow_links;
 mod starting;
 mod survival;
 mod topic_recreated;

@@ -1,5 +1,5 @@
 //! Tests a rolling upgrade under load. Three brokers of an earlier release are upgraded one at a
-//! time, rolled back, and upgraded again. After each step a transaction must commit, and its record
+//! time, rolled back, and upgraded again. In each direction one of them needs a snapshot. After each step a transaction must commit, and its record
 //! must die in a queue and be redriven. Then the upgrade is finalized. If that raises the feature
 //! level, the old program must refuse to start, and otherwise it must still serve. In the end every
 //! record must be stored exactly once, and a queue must work off all of them. Run by
@@ -15,14 +15,16 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use clap::Parser;
+use futures::{StreamExt as _, TryStreamExt as _};
 use parking_lot::Mutex;
 use tidelog_client::admin::v1;
 use tidelog_client::{Client, NewQueue, NewTopic, Record};
 use tidelog_tests::cluster::{Broker, Cluster, READY};
 use tidelog_tests::ledger::Ledger;
 use tidelog_tests::migration::{self, MigrationReport};
+use tidelog_tests::program::Program;
 use tidelog_tests::scenario::{Member, RowHeader, Run, SharedLedger};
-use tidelog_tests::wait;
+use tidelog_tests::{schemas, wait};
 use tidelog_toolkit::admin::AdminExt as _;
 
 use crate::bucket::Bucket;
@@ -42,6 +44,11 @@ const EVENTS: &str = "events";
 /// Number of records that the queue's worker holds at a time.
 const PREFETCH: usize = 500;
 
+/// Brokers take a snapshot every 10,000 entries, and keep 2,000 entries before it.
+const CHANGES_FOR_A_SNAPSHOT: usize = 12_100;
+/// Two such schemas give a snapshot several segments.
+const LARGE_SCHEMA_BYTES: usize = 800_000;
+
 #[derive(Parser)]
 struct Args {
     /// The `tidelog` program that the brokers ran before, of this feature level or the previous
@@ -54,7 +61,7 @@ struct Args {
     #[arg(long, conflicts_with = "secure")]
     bucket: bool,
     /// Duration of the load, in seconds; the brokers must be upgraded by then
-    #[arg(long, default_value_t = 120, default_value_if("bucket", "true", "300"))]
+    #[arg(long, default_value_t = 360, default_value_if("bucket", "true", "540"))]
     seconds: u64,
 }
 
@@ -132,7 +139,13 @@ async fn upgrade(old: Option<&Path>, seconds: u64, bucket: Option<&Bucket>) -> R
     verify(&run)?;
 
     println!("one broker is upgraded, and goes back");
+    for subject in ["large", "larger"] {
+        let (tidelog, scratch) = (Program::of(&run.cluster), run.cluster.folder());
+        schemas::register_large(&tidelog, scratch, subject, LARGE_SCHEMA_BYTES)?;
+    }
+    fall_behind(&mut run, 1).await?;
     replace(&mut run, 1, new).await?;
+    ensure!(snapshots(&mut run, 1)? == 1, "the new program got no snapshot");
     verify(&run)?;
     replace(&mut run, 1, old).await?;
     println!("all are upgraded");
@@ -140,6 +153,13 @@ async fn upgrade(old: Option<&Path>, seconds: u64, bucket: Option<&Bucket>) -> R
     ensure!(current_level(&run).await? == before, "the feature level rose");
     verify(&run)?;
     println!("all go back");
+    let earlier = snapshots(&mut run, 1)?;
+    fall_behind(&mut run, 1).await?;
+    replace(&mut run, 1, old).await?;
+    ensure!(
+        snapshots(&mut run, 1)? > earlier,
+        "the old program got no snapshot"
+    );
     replace_all(&mut run, old).await?;
     verify(&run)?;
     println!("all are upgraded again");
@@ -215,6 +235,32 @@ async fn replace(run: &mut Run, id: u32, program: Option<&Path>) -> Result<()> {
         "the load ends before the last broker is upgraded: give it more --seconds"
     );
     run.until_acknowledged(enough).await
+}
+
+/// Stops a broker, and changes the metadata until only a snapshot can bring it back.
+async fn fall_behind(run: &mut Run, id: u32) -> Result<()> {
+    run.cluster.broker(id).stop().await?;
+    let admin = run.client.admin();
+    let changes = (0..CHANGES_FOR_A_SNAPSHOT).map(|number| {
+        let change = v1::AlterTopicConfigsRequest {
+            set: [("max.message.bytes".to_owned(), (1_000_000 + number).to_string())].into(),
+            ..Default::default()
+        };
+        admin.tools().alter_topic_configs(EVENTS, change)
+    });
+    Ok(futures::stream::iter(changes)
+        .buffer_unordered(16)
+        .try_collect()
+        .await?)
+}
+
+/// Returns the number of snapshots that a broker has installed.
+fn snapshots(run: &mut Run, id: u32) -> Result<usize> {
+    let lines = run.cluster.broker(id).log_lines()?;
+    Ok(lines
+        .iter()
+        .filter(|line| line.to_string().contains("installed a metadata snapshot"))
+        .count())
 }
 
 async fn replace_all(run: &mut Run, program: Option<&Path>) -> Result<()> {

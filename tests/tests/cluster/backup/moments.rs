@@ -109,6 +109,12 @@ async fn back_up_under_load() -> Result<Cluster> {
     round(&client, 0..8).await?;
     run(&old, "cluster balance --yes")?;
     run(&old, "cluster moves --wait")?;
+    let unasked = run(&old, &format!("backup {} {}", dir(&old, 1), backup_of(&old, 1)));
+    let refusal = unasked.err().context("a partial backup counts as a success")?;
+    ensure!(
+        format!("{refusal:#}").contains("cannot restore the cluster"),
+        "{refusal:#}"
+    );
     let mut rounds = (1..).map(|number| 8 * number..8 * (number + 1));
     for id in BROKERS {
         round(&client, rounds.next().context("a round")?).await?;
@@ -116,6 +122,7 @@ async fn back_up_under_load() -> Result<Cluster> {
         // The command finds the broker's port in its directory.
         backup
             .args(["backup", &dir(&old, id as usize), &backup_of(&old, id)])
+            .arg("--accept-different-times")
             .env_remove("TIDELOG_BOOTSTRAP");
         let (output, load) = tokio::join!(backup.output(), round(&client, rounds.next().context("a round")?));
         let output = output?;
