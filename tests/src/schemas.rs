@@ -133,13 +133,19 @@ pub fn register_large(tidelog: &Program, scratch: &Path, subject: &str, bytes: u
     Ok(doc[..32].to_owned())
 }
 
-/// Registers a schema and deletes it permanently, which cuts the metadata log. Waits until no
-/// metadata file of these brokers has its text.
-pub async fn cut_metadata_log(cluster: &Cluster, brokers: &[u32]) -> Result<()> {
+/// Registers a schema and deletes it permanently. Returns the start of its text.
+pub fn remove_one(cluster: &Cluster) -> Result<String> {
     let tidelog = Program::of(cluster);
     let text = register_large(&tidelog, cluster.folder(), "removed", 4096)?;
     tidelog.ok(&["schema", "delete", "removed", "--yes"])?;
     tidelog.ok(&["schema", "delete", "removed", "--permanent", "--yes"])?;
+    Ok(text)
+}
+
+/// Removes a schema, which cuts the metadata log. Waits until no metadata file of these brokers has
+/// its text.
+pub async fn cut_metadata_log(cluster: &Cluster, brokers: &[u32]) -> Result<()> {
+    let text = remove_one(cluster)?;
     crate::wait::until(
         "the schema's text to be gone",
         crate::cluster::READY,

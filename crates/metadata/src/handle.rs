@@ -482,6 +482,7 @@ async fn open(config: MetadataConfig, peers: PeerPool, turns: Pool) -> Result<In
     let network = Network {
         peers: peers.clone(),
         reach: Arc::default(),
+        departures: std::collections::BTreeMap::new(),
     };
     let raft = Raft::new(
         config.node_id().0,

@@ -3,6 +3,7 @@
 //! A slow link is not a dead one. A message carries what the link moves in about a second, and a
 //! large one has a long timeout. The connection itself ends if the peer falls silent.
 
+use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -13,8 +14,10 @@ use openraft::BasicNode;
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{AppendEntriesRequest, SnapshotResponse, VoteRequest, VoteResponse};
+use parking_lot::Mutex;
 use prost::Message;
 use tidelog_proto::internal::v1::raft_client::RaftClient;
+use tidelog_types::BrokerId;
 use tidelog_types::limits::MAX_GRPC_MESSAGE_BYTES;
 use tonic::{Response, Status};
 
@@ -39,10 +42,15 @@ const MIN_BYTES_PER_SECOND: usize = 8 * 1024;
 
 type Failure = RPCError<TypeConfig>;
 
+/// The snapshot that each broker was sent last. openraft replaces a connection when the membership
+/// changes, and the next one goes on where that has stopped.
+type Departures = BTreeMap<Option<BrokerId>, Arc<Mutex<Departure>>>;
+
 /// Creates a [`Connection`] for each Raft peer.
 pub(crate) struct Network {
     pub(crate) peers: PeerPool,
     pub(crate) reach: Arc<Reach>,
+    pub(crate) departures: Departures,
 }
 
 /// Raft client for one node.
@@ -52,8 +60,7 @@ pub(crate) struct Connection {
     reach: Arc<Reach>,
     /// The size of the next message.
     message_bytes: usize,
-    /// The snapshot that was sent last, so that a failed transfer goes on where it stopped.
-    departure: Departure,
+    departure: Arc<Mutex<Departure>>,
 }
 
 impl RaftNetworkFactory<TypeConfig> for Network {
@@ -72,7 +79,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
             target,
             reach: Arc::clone(&self.reach),
             message_bytes: SMALL_BYTES,
-            departure: Departure::default(),
+            departure: Arc::clone(self.departures.entry(target.broker()).or_default()),
         }
     }
 }
@@ -173,20 +180,21 @@ impl RaftNetworkV2<TypeConfig> for Connection {
             }
             let segment = self
                 .departure
+                .lock()
                 .next(self.target, &vote, &snapshot, self.message_bytes);
-            let (is_last, bytes) = (segment.done, segment.data.len());
+            let (is_last, end) = (segment.done, segment.offset as usize + segment.data.len());
             let work = if is_last { INSTALL_TIMEOUT } else { SYNC_TIMEOUT };
             let send = |mut client: RaftClient<_>, part| async move { client.install_snapshot(part).await };
             let answer = self.call(segment, work, send).await?;
             if answer.mismatch.is_some() {
-                self.departure = Departure::default();
+                *self.departure.lock() = Departure::default();
                 return Err(failure(&"the node lacks the snapshot's earlier segments").into());
             }
             let theirs = raft::required_vote(answer.vote.as_ref()).map_err(|error| failure(&error))?;
             if is_last || theirs > vote {
                 return Ok(SnapshotResponse::new(theirs));
             }
-            self.departure.advance(bytes);
+            self.departure.lock().confirm(end);
         }
     }
 

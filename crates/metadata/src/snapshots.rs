@@ -31,6 +31,8 @@ impl Departure {
         if id != self.id {
             *self = Self { id, offset: 0 };
         }
+        // The confirmation may be for an earlier snapshot. The node then reports a mismatch.
+        self.offset = self.offset.min(snapshot.len());
         let end = snapshot.len().min(self.offset + max_bytes);
         InstallSnapshotRequest {
             to_node: to.0,
@@ -43,9 +45,9 @@ impl Departure {
         }
     }
 
-    /// Records that the node has confirmed a segment of this size.
-    pub(crate) const fn advance(&mut self, bytes: usize) {
-        self.offset += bytes;
+    /// Records that the node has the bytes up to `end`.
+    pub(crate) const fn confirm(&mut self, end: usize) {
+        self.offset = end;
     }
 }
 
@@ -114,7 +116,7 @@ mod tests {
             if let Some(arrived) = arrival.add(segment).unwrap() {
                 break arrived;
             }
-            departure.advance(3);
+            departure.confirm(departure.offset + 3);
         };
         assert_eq!(arrived.snapshot, snapshot.snapshot);
     }

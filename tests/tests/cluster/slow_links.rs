@@ -44,12 +44,9 @@ async fn follower_catches_up() -> Result<()> {
         producer.send(Record::to("far").value(value)).await?;
     }
     let line = start_far_away(&mut cluster, &links)?;
-    wait::until("the follower to be in sync", TIMEOUT, async || {
-        ensure!(
-            client.admin().describe_topic("far").await?.partitions[0]
-                .isr
-                .contains(&3)
-        );
+    // It is marked as sick for its link, and so stays out of the ISR.
+    wait::until("the follower to have the records", TIMEOUT, async || {
+        ensure!(cluster.brokers()[2].metric("tidelog_log_size_bytes{topic=\"far\"")? >= DATA_BYTES as u64);
         Ok(())
     })
     .await?;
@@ -69,6 +66,13 @@ async fn broker_gets_large_metadata(is_new: bool) -> Result<()> {
         schemas::cut_metadata_log(&cluster, &[1, 2]).await?;
     }
     let line = start_far_away(&mut cluster, &links)?;
+    wait::until("the transfer to begin", TIMEOUT, async || {
+        ensure!(line.carried_bytes() > DATA_BYTES / 4);
+        Ok(())
+    })
+    .await?;
+    // This cut must wait for the transfer.
+    schemas::remove_one(&cluster)?;
     cluster.broker(3).wait_ready(TIMEOUT).await?;
     let lines = cluster.broker(3).log_lines()?;
     let has_snapshot = lines

@@ -31,6 +31,7 @@ async fn start(folder: &Path) -> CheckResult<Raft> {
     let network = Network {
         peers: PeerPool::new(owner().broker, []),
         reach: Arc::default(),
+        departures: std::collections::BTreeMap::new(),
     };
     let config = Arc::new(config.validate().map_err(|error| error.to_string())?);
     let raft = Raft::new(ME, config, network, stores.log, stores.state).await;
