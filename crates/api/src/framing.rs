@@ -1,6 +1,8 @@
 //! Finds the boundaries of gRPC messages in HTTP/2 frames.
 
 use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
@@ -66,6 +68,7 @@ pub struct SplitPrefixBody<B> {
     messages: MessageScanner,
     /// The remainder of the frame whose prefix was yielded last.
     rest: Option<Bytes>,
+    incomplete_bytes: Option<Arc<AtomicUsize>>,
 }
 
 impl<B> SplitPrefixBody<B> {
@@ -75,6 +78,16 @@ impl<B> SplitPrefixBody<B> {
             body,
             messages: MessageScanner::default(),
             rest: None,
+            incomplete_bytes: None,
+        }
+    }
+
+    /// After each frame, stores how much of an incomplete message has arrived.
+    #[must_use]
+    pub fn reporting(self, incomplete_bytes: Option<Arc<AtomicUsize>>) -> Self {
+        Self {
+            incomplete_bytes,
+            ..self
         }
     }
 }
@@ -95,7 +108,10 @@ impl<B: Body<Data = Bytes> + Unpin> Body for SplitPrefixBody<B> {
             && let Some(data) = frame.data_mut()
         {
             let begins_message = self.messages.received == 0;
-            self.messages.take(data);
+            let bytes = self.messages.take(data);
+            if let Some(incomplete_bytes) = &self.incomplete_bytes {
+                incomplete_bytes.store(bytes, Ordering::Relaxed);
+            }
             if begins_message && data.len() >= LARGE_BYTES {
                 self.rest = Some(data.split_off(HEAD_BYTES));
             }

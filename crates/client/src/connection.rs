@@ -11,7 +11,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::error::Error as StdError;
 use std::fmt;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -83,6 +83,8 @@ pub(crate) struct Channel {
     security_failure: SecurityFailure,
     cluster: Arc<OnceLock<ClusterId>>,
     reachability: Arc<Mutex<Reachability>>,
+    /// Shows how much of a response has arrived.
+    pub(crate) incomplete_bytes: Option<Arc<AtomicUsize>>,
 }
 
 /// Error for a call that got no response from a broker.
@@ -180,6 +182,7 @@ impl Connections {
             security_failure,
             cluster: Arc::clone(&self.cluster),
             reachability: Arc::clone(&self.reachability),
+            incomplete_bytes: None,
         };
         channels.insert(address.to_owned(), channel.clone());
         Ok(channel)
@@ -292,6 +295,7 @@ where
         let calling = self.inner.call(request);
         let address = Arc::clone(&self.address);
         let reachability = Arc::clone(&self.reachability);
+        let incomplete_bytes = self.incomplete_bytes.clone();
         Box::pin(async move {
             let outcome = calling.await;
             let now = Instant::now();
@@ -305,7 +309,7 @@ where
                     if let Some((tokens, token)) = renewed {
                         judge_token(&tokens, &token, response.headers_mut());
                     }
-                    Ok(response.map(SplitPrefixBody::new))
+                    Ok(response.map(|body| SplitPrefixBody::new(body).reporting(incomplete_bytes)))
                 }
                 Err(cause) => {
                     let unanswered = NoResponse {

@@ -1,6 +1,8 @@
 //! A fetch stream to one broker, run by its own task.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::sync::mpsc;
@@ -13,7 +15,7 @@ use crate::pace::Pace;
 use crate::wire::fetch::{FetchRequest, FetchResponse, fetch_stream};
 
 /// Time allowed for a response beyond the fetch's `max_wait`. Corresponds to Kafka's
-/// request.timeout. It starts again after a slow response, because others may wait behind that.
+/// request.timeout. It starts again while a response arrives, and after a slow one.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum number of fetches queued for the connection.
 const MAX_UNSENT: usize = 32;
@@ -89,11 +91,12 @@ struct OpenFetch {
 
 async fn run(
     stream: u64,
-    channel: Channel,
+    mut channel: Channel,
     mut receiver: mpsc::UnboundedReceiver<FetchRequest>,
     events: &mpsc::Sender<StreamEvent>,
 ) -> Result<()> {
     let (to_broker, requests) = mpsc::channel(MAX_UNSENT);
+    let incomplete_bytes = Arc::clone(channel.incomplete_bytes.insert(Arc::default()));
     let opening = fetch_stream(channel, requests);
     let silent = || {
         let message = format!("the broker did not respond to a fetch within {RESPONSE_TIMEOUT:?}");
@@ -123,16 +126,25 @@ async fn run(
                     pace.note(answer.batch_bytes(), fetch.sent_at.elapsed(), fetch.max_wait)
                 });
                 if is_slow {
-                    for other in open.values_mut() {
-                        other.deadline = other.deadline.max(Instant::now() + RESPONSE_TIMEOUT);
-                    }
+                    extend(&mut open);
                 }
                 if events.send(StreamEvent::Response { stream, answer, is_slow }).await.is_err() {
                     return Ok(());
                 }
             }
-            () = sleep_until(deadline) => return Err(silent()),
+            () = sleep_until(deadline) => {
+                if incomplete_bytes.swap(0, Ordering::Relaxed) == 0 {
+                    return Err(silent());
+                }
+                extend(&mut open);
+            }
         }
+    }
+}
+
+fn extend(open: &mut BTreeMap<u64, OpenFetch>) {
+    for fetch in open.values_mut() {
+        fetch.deadline = fetch.deadline.max(Instant::now() + RESPONSE_TIMEOUT);
     }
 }
 

@@ -208,3 +208,31 @@ async fn outputs_are_committed_over_a_link_that_needs_longer_for_all_than_a_tran
     assert_eq!(read(&scene.client, "images").await?.len(), 100);
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn record_that_needs_longer_than_the_response_timeout_arrives() -> Result<()> {
+    let scene = Scene::start(1).await?;
+    scene
+        .client
+        .admin()
+        .create_topic(NewTopic::new("backlog").partitions(1))
+        .await?;
+    let producer = scene
+        .client
+        .producer()
+        .compression(Compression::None)
+        .build()
+        .await?;
+    producer
+        .send(Record::to("backlog").value(vec![0; 900_000]))
+        .await?;
+    scene.links.slow_down(Slowness {
+        bytes_per_second: Some(22_000),
+        ..Slowness::default()
+    });
+    let client = Client::builder(scene.links.bootstrap()).connect().await?;
+    let group = client.group("far").topics(["backlog"]);
+    let mut member = group.auto_offset_reset(OffsetReset::Earliest).build().await?;
+    assert_eq!(next(&mut member).await?, 0);
+    Ok(())
+}
