@@ -343,10 +343,15 @@ impl ClusterImage {
     /// Returns the active broker, if any, whose slow or full disk would delay every
     /// acknowledgement. It is excluded from every ISR that stays large enough without it.
     pub fn excluded_slow_broker(&self) -> Option<BrokerId> {
-        let mut brokers = self.brokers.values();
-        let found = brokers.find(|broker| {
-            matches!(broker.disk, DiskPace::SlowAndOut | DiskPace::FullAndOut) && broker.is_active()
-        });
+        let marked = |disk| {
+            self.brokers
+                .values()
+                .filter(move |broker| broker.disk == disk && broker.is_active())
+        };
+        // If others are as full, the partitions would lose a good copy and gain nothing.
+        let mut full = marked(DiskPace::FullAndOut);
+        let only_full = || full.next().filter(|_| full.next().is_none());
+        let found = marked(DiskPace::SlowAndOut).next().or_else(only_full);
         found.map(|broker| broker.id)
     }
 

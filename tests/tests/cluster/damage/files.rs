@@ -85,7 +85,13 @@ async fn leader_that_cannot_read_hands_over_and_is_named() -> Result<()> {
     for id in 1..=3 {
         cluster.broker(id).set_env("TIDELOG__BROKER__RESERVE", "1000TiB");
     }
-    start_in_sync(cluster.broker(damaged), &client).await?;
+    // The only broker without room leaves the ISR.
+    cluster.broker(damaged).start()?;
+    cluster.wait_ready(READY).await?;
+    for id in (1..=3).filter(|id| *id != damaged) {
+        cluster.broker(id).stop().await?;
+        start_in_sync(cluster.broker(id), &client).await?;
+    }
     for _ in 0..6 {
         let successor = leader(&client).await?;
         if successor != damaged {
@@ -109,8 +115,22 @@ async fn leader_that_cannot_read_hands_over_and_is_named() -> Result<()> {
         let broker = cluster.broker(id);
         broker.stop().await?;
         broker.remove_env("TIDELOG__BROKER__RESERVE");
-        start_in_sync(broker, &client).await?;
+        broker.start()?;
+        broker.wait_ready(READY).await?;
+        wait::until("it to be in sync", TIMEOUT, async || {
+            let isr = client
+                .admin()
+                .describe_topic(TOPIC)
+                .await?
+                .partitions
+                .remove(0)
+                .isr;
+            ensure!(isr.contains(&id), "{isr:?}");
+            Ok(())
+        })
+        .await?;
     }
+    wait_isr(&client, 3).await?;
     let broker = cluster.broker(damaged);
     wait::until("the repair", TIMEOUT, async || {
         ensure!(metric(broker, repair::REPAIRED)? == 5);
