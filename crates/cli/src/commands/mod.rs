@@ -193,10 +193,15 @@ pub(crate) fn run_interruptible(effect: Effect, work: impl Future<Output = Resul
         Effect::Changes => "interrupted before the cluster responded; the change may still have been applied",
     };
     with_cluster(|signalled| async move {
+        let signalled = async {
+            signalled.cancelled().await;
+            // The work may know better what was interrupted, so it sees the signal first.
+            tokio::task::yield_now().await;
+        };
         tokio::select! {
             biased;
             done = work => done,
-            () = signalled.cancelled_owned() => Err(Failure::new(Exit::Interrupted, interrupted).into()),
+            () = signalled => Err(Failure::new(Exit::Interrupted, interrupted).into()),
             _ = waiting::report_when_late() => unreachable!("report_when_late never returns"),
         }
     })
