@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-pub use tidelog_broker::recovery::{Gaps, Inventory, empty_batches, fill_gaps};
+pub use tidelog_broker::recovery::{Gaps, Inventory, REBUILT_FILE, empty_batches, fill_gaps};
 use tidelog_metadata::DbError;
 pub use tidelog_metadata::{Reach, SAVED_FILE, SavedMetadata};
 use tidelog_types::{TopicId, TopicName};

@@ -84,6 +84,19 @@ pub fn remains(
     }
 }
 
+/// Like [`remains`], for a log whose index was rebuilt with a loss. Every intact copy that has the
+/// committed records is ahead of it.
+pub fn remains_with_holes(broker: BrokerId, log: &PartitionLog) -> LogRemains {
+    LogRemains {
+        longest: (log.log_end > Offset::ZERO).then_some(LogCopy {
+            broker,
+            epoch: None,
+            end: log.high_watermark.min(log.log_end),
+        }),
+        next: log.log_end,
+    }
+}
+
 /// Splits a survivor's findings into reports, which must be proposed in this order.
 pub fn reports(
     broker: BrokerId,
@@ -115,11 +128,13 @@ pub fn extensions(
 
 /// Returns the compacted logs that another survivor leads first, each with that copy's end. A
 /// broker discards its own copy before it registers if that is shorter. The tombstones and markers
-/// that it lacks may be gone, so it would keep deleted keys and aborted records.
+/// that it lacks may be gone, so it would keep deleted keys and aborted records. A broker whose
+/// logs have holes discards every one that another survivor leads.
 pub fn outdated(
     image: &ClusterImage,
     broker: BrokerId,
     directory: DirectoryId,
+    has_holes: bool,
 ) -> BTreeMap<TopicIdPartition, Offset> {
     let end = |id: TopicIdPartition, log: &LogRemains| {
         let topic = image
@@ -127,7 +142,8 @@ pub fn outdated(
             .or_else(|| image.deleted_topic(id.topic_id))?;
         let longest = log.longest.filter(|longest| longest.broker != broker)?;
         let is_follower = !recovery::is_complete(topic.partition(id.partition)?, broker);
-        (topic.is_compacted() && is_follower).then_some((id, longest.end))
+        let end = if has_holes { Offset::MAX } else { longest.end };
+        (is_follower && (has_holes || topic.is_compacted())).then_some((id, end))
     };
     let logs = settled_logs(image, broker, directory);
     logs.filter_map(|(id, log)| end(*id, log)).collect()

@@ -43,7 +43,7 @@ pub struct LogRemains {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LogCopy {
     pub broker: BrokerId,
-    /// The epoch of the batch before `end`. `None` if the copy has no batch.
+    /// The epoch of the batch before `end`. `None` if the copy has no batch, or has holes.
     pub epoch: Option<LeaderEpoch>,
     pub end: Offset,
 }

@@ -7,7 +7,7 @@ use anyhow::{Context, Result, ensure};
 use futures::future::try_join_all;
 use tidelog_client::{Client, NewTopic, OffsetAt, Record};
 use tidelog_tests::cluster::{Cluster, READY};
-use tidelog_tests::program::{Program, refused};
+use tidelog_tests::program::{Program, refused, stderr};
 use tidelog_tests::{schemas, wait};
 
 /// The exit code of a broker that refuses its data directory.
@@ -101,11 +101,7 @@ async fn lost_index_is_rebuilt_and_a_loss_needs_consent_and_a_recovery() -> Resu
     cluster.broker(1).kill()?;
     refused(&tidelog.run(&["log", "rebuild", name])?, 1, &["is intact"])?;
     std::fs::remove_dir_all(dir.join("db"))?;
-    ensure!(
-        tidelog
-            .ok(&["log", "rebuild", name])?
-            .contains("nothing is missing")
-    );
+    ensure!(stderr(&tidelog.run(&["log", "rebuild", name])?).contains("nothing is missing"));
     ensure_orders(&mut cluster, &tidelog).await?;
 
     // The second file gets two more records, and the first one is lost.
@@ -120,11 +116,12 @@ async fn lost_index_is_rebuilt_and_a_loss_needs_consent_and_a_recovery() -> Resu
     std::fs::remove_file(dir.join("db/CURRENT"))?;
     std::fs::remove_file(dir.join("batches/00000001.log"))?;
     let unasked = tidelog.run(&["log", "rebuild", name])?;
-    refused(
-        &unasked,
-        1,
-        &["orders-0 lacks the offsets 0 to 1", "--accept-loss"],
-    )?;
+    refused(&unasked, 1, &["--accept-loss"])?;
+    ensure!(
+        stderr(&unasked).contains("orders-0 lacks 2 of the offsets 0 to 1"),
+        "{}",
+        stderr(&unasked)
+    );
     tidelog.ok(&["log", "rebuild", name, "--accept-loss"])?;
     ensure_refused(&mut cluster).await?;
     tidelog.ok(&["recover", name, "--yes"])?;
@@ -161,7 +158,7 @@ async fn large_batches_are_read_about_once_for_each_reader() -> Result<()> {
         .partitions(1)
         .config("max.message.bytes", "16777216");
     client.admin().create_topic(topic).await?;
-    let producer = client.producer().build().await?;
+    let producer = client.producer().max_request_size(16 << 20).build().await?;
     let block: Vec<u8> = rand::random_iter().take(1 << 20).collect();
     for _ in 0..RECORDS {
         producer
@@ -200,4 +197,55 @@ async fn large_batches_are_read_about_once_for_each_reader() -> Result<()> {
     eprintln!("the broker read {read} bytes for {delivered}");
     ensure!(read <= delivered * 3 / 2);
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rebuilt_copy_yields_to_intact_replicas() -> Result<()> {
+    let mut cluster = Cluster::start(3).await?;
+    let tidelog = Program::of(&cluster);
+    tidelog.ok(&["topic", "create", "orders", "--partitions", "1"])?;
+    let dirs: Vec<_> = cluster
+        .brokers()
+        .iter()
+        .map(|one| one.data_dir().display().to_string())
+        .collect();
+    let have_batches = async |count| {
+        wait::until("all replicas to have the records", READY, async || {
+            for dir in &dirs {
+                let dump = tidelog.ok(&["log", "dump", dir, "--topic", "orders", "--records"])?;
+                ensure!(
+                    dump.lines().count() == count,
+                    "{dir} has {}",
+                    dump.lines().count()
+                );
+            }
+            Ok(())
+        })
+        .await
+    };
+    // Each start begins a log file.
+    for count in [1, 2] {
+        ensure!(
+            tidelog
+                .run_with_input(&["produce", "orders"], &"x".repeat(20_000))?
+                .status
+                .success()
+        );
+        have_batches(count).await?;
+        cluster.kill_all()?;
+        if count == 1 {
+            cluster.start_all()?;
+            cluster.wait_ready(READY).await?;
+        }
+    }
+    std::fs::remove_dir_all(Path::new(&dirs[0]).join("db"))?;
+    std::fs::remove_file(Path::new(&dirs[0]).join("batches/00000001.log"))?;
+    tidelog.ok(&["log", "rebuild", &dirs[0], "--accept-loss"])?;
+    let founded = tidelog.json(&["recover", &dirs[0], "--with", "2,3", "--yes"])?;
+    for dir in &dirs[1..] {
+        let id = founded["cluster_id"].as_str().context("a cluster id")?;
+        tidelog.ok(&["recover", dir, "--join", id, "--yes"])?;
+    }
+    ensure_orders(&mut cluster, &tidelog).await?;
+    have_batches(2).await
 }

@@ -1,12 +1,13 @@
 //! Keeps a broker of a recovered cluster from registering until all survivors have compared their
 //! logs ([`tidelog_cluster::census`]).
 
+use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use tidelog_broker::partition::ReplicaManager;
-use tidelog_broker::recovery::Inventory;
+use tidelog_broker::recovery::{Inventory, REBUILT_FILE};
 use tidelog_cluster::{ClusterImage, Command, census};
 use tidelog_log::StoreError;
 use tidelog_metadata::Metadata;
@@ -35,6 +36,7 @@ pub(super) async fn take_part(
     dir: &Path,
 ) -> Result<(), String> {
     let (broker, directory) = (metadata.broker(), metadata.directory());
+    let has_holes = dir.join(REBUILT_FILE).exists();
     // A directory that has joined a recovered cluster begins with nothing but its id.
     let image = image_when(metadata, |image| image.index.0 > 0).await?;
     // An empty directory in a survivor's place must not give up that survivor's records.
@@ -46,7 +48,7 @@ pub(super) async fn take_part(
             .unfinished()
             .is_some_and(|newest| newest.awaited.contains(&broker))
     {
-        report(metadata, image, dir.to_owned()).await?;
+        report(metadata, image, dir.to_owned(), has_holes).await?;
     }
     let image = loop {
         let finished = image_when(metadata, |image| image.lineage.unfinished().is_none());
@@ -58,8 +60,8 @@ pub(super) async fn take_part(
         }
     };
     let gaps = census::extensions(&image, broker, directory);
-    let outdated = census::outdated(&image, broker, directory);
-    if gaps.is_empty() && outdated.is_empty() {
+    let outdated = census::outdated(&image, broker, directory, has_holes);
+    if gaps.is_empty() && outdated.is_empty() && !has_holes {
         return Ok(());
     }
     let replicas = Arc::clone(replicas);
@@ -72,10 +74,15 @@ pub(super) async fn take_part(
     let prepared = spawn_blocking(prepare).await.map_err(|error| error.to_string())?;
     let (discarded, partitions) =
         prepared.map_err(|error: StoreError| format!("storage failed: {}", error.for_operator()))?;
+    if has_holes {
+        let removed = std::fs::remove_file(dir.join(REBUILT_FILE)).and_then(|()| File::open(dir)?.sync_all());
+        removed
+            .map_err(|error| format!("cannot remove the file `{REBUILT_FILE}`: {error}; check the disk"))?;
+    }
     if discarded > 0 {
         tracing::info!(
             partitions = discarded,
-            "another survivor has more of some compacted partitions; this broker copies them again"
+            "another survivor has more of some partitions; this broker copies them again"
         );
     }
     if partitions > 0 {
@@ -100,10 +107,15 @@ async fn image_when(
         .map_err(|_| stopped.to_owned())
 }
 
-async fn report(metadata: &Metadata, image: Arc<ClusterImage>, dir: PathBuf) -> Result<(), String> {
+async fn report(
+    metadata: &Metadata,
+    image: Arc<ClusterImage>,
+    dir: PathBuf,
+    has_holes: bool,
+) -> Result<(), String> {
     let read = move || {
         let view = RocksStore::open_read_only(&dir).map_err(|error| error.to_string())?;
-        Inventory::take(&view, &image).map_err(|error| error.for_operator().to_string())
+        Inventory::take(&view, &image, has_holes).map_err(|error| error.for_operator().to_string())
     };
     let inventory = spawn_blocking(read).await.map_err(|error| error.to_string())??;
     for error in &inventory.unreadable {

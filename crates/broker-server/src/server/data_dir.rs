@@ -104,6 +104,6 @@ mod tests {
         std::fs::set_permissions(&dir, Permissions::from_mode(0o755)).unwrap();
         make(&dir).unwrap();
         assert_eq!(mode(), PRIVATE);
-        assert!(FOLDERS.iter().all(|folder| dir.join(folder).is_dir()));
+        assert_eq!(dir.read_dir().unwrap().count(), 0, "a start may still be refused");
     }
 }

@@ -14,6 +14,10 @@ use super::positions::Positions;
 /// A position beyond this was set by mistake. A gap up to here takes 4,097 batches.
 const MAX_POSITION: Offset = Offset(1 << 43);
 
+/// Marks a data directory whose logs may have holes, from a rebuild of its index until the end of
+/// the recovery.
+pub const REBUILT_FILE: &str = "rebuilt";
+
 #[derive(Debug, Default)]
 pub struct Inventory {
     pub logs: BTreeMap<TopicIdPartition, LogRemains>,
@@ -27,7 +31,7 @@ pub struct Inventory {
 
 impl Inventory {
     /// Reads a directory for the new cluster `image`. Blocks.
-    pub fn take(store: &ReadOnlyStore, image: &ClusterImage) -> Result<Self, StoreError> {
+    pub fn take(store: &ReadOnlyStore, image: &ClusterImage, has_holes: bool) -> Result<Self, StoreError> {
         let (mut found, mut positions) = (Self::default(), Positions::default());
         let broker = store.directory().broker;
         let topic_of = |id: TopicIdPartition| {
@@ -42,7 +46,12 @@ impl Inventory {
                 continue;
             };
             let log = store.load(stored.local)?;
-            found.logs.insert(id, census::remains(image, broker, id, &log));
+            let remains = if has_holes {
+                census::remains_with_holes(broker, &log)
+            } else {
+                census::remains(image, broker, id, &log)
+            };
+            found.logs.insert(id, remains);
             if topic.is_internal
                 && let Err(why) = store.batches(stored.local, log.log_start)?.try_for_each(|batch| {
                     positions.replay(&topic.name, batch.map_err(|error| error.to_string())?)

@@ -9,4 +9,4 @@ mod inventory;
 mod positions;
 
 pub use gaps::{Gaps, empty_batches, fill_gaps};
-pub use inventory::Inventory;
+pub use inventory::{Inventory, REBUILT_FILE};

@@ -566,6 +566,11 @@ const EXAMPLES: &[(&str, &str)] = &[
   tidelog log verify /var/lib/tidelog --topic orders --partition 3",
     ),
     (
+        "log rebuild",
+        "  tidelog log rebuild /var/lib/tidelog
+  tidelog log rebuild /var/lib/tidelog --accept-loss",
+    ),
+    (
         "log stats",
         "  tidelog log stats /var/lib/tidelog
   tidelog log stats /var/lib/tidelog -o json",

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 use serde::Serialize;
-use tidelog_broker_server::offline::{Reach, SAVED_FILE, empty_batches};
+use tidelog_broker_server::offline::{REBUILT_FILE, Reach, SAVED_FILE, empty_batches};
 use tidelog_cluster::ClusterImage;
 use tidelog_storage::rocks::{Filler, NewIndex};
 
@@ -76,8 +76,10 @@ pub(super) fn run(flags: &Flags) -> Result<()> {
              directory instead, and otherwise pass --accept-loss",
             shown.deleted_files
         );
+        write_durably(&flags.dir.join(REBUILT_FILE), &[])?;
         write_durably(&flags.dir.join(SAVED_FILE), &metadata.to_bytes())?;
-        "records may be missing, so stop all brokers and run `tidelog recover` on it"
+        "records may be missing, so stop all brokers and run `tidelog recover` on it. Then check the \
+         offsets of all groups before their consumers start"
     };
     new.install()?;
     output::done(
@@ -99,12 +101,10 @@ fn losses(new: &NewIndex, image: &ClusterImage) -> Vec<String> {
                 losses.push(format!("the log files have no record of {name}"));
                 continue;
             };
-            let gaps: Vec<_> = gaps
-                .iter()
-                .map(|gap| format!("{} to {}", gap.start, gap.end.0 - 1))
-                .collect();
-            if !gaps.is_empty() {
-                losses.push(format!("{name} lacks the offsets {}", output::some_of(&gaps)));
+            if let Some((first, last)) = gaps.first().zip(gaps.last()) {
+                let count: u64 = gaps.iter().map(|gap| gap.end.0 - gap.start.0).sum();
+                let (from, to) = (first.start, last.end.0 - 1);
+                losses.push(format!("{name} lacks {count} of the offsets {from} to {to}"));
             }
         }
     }

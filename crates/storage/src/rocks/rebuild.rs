@@ -44,7 +44,7 @@ pub struct NewIndex {
 }
 
 impl NewIndex {
-    /// Returns `None` if the directory opens as it is. `owners` are the data directories of the
+    /// Returns `None` if the directory opens, and its index can be read. `owners` are the data directories of the
     /// cluster's brokers. Blocks while it reads all batches.
     pub fn build(
         dir: &Path,
@@ -59,8 +59,9 @@ impl NewIndex {
         let options = RocksOptions::new(broker, None, directory);
         let marked = SyncMark::peek(&layout.mark()).unwrap_or(0);
         match recovery::check_before_opening(&layout, marked, &options) {
-            Ok(_) if layout.has_database() => return Ok(None),
-            Err(error) if layout.has_database() && !error.is_lasting() => return Err(error),
+            Ok((_, Some((db, _)))) if is_readable(&db) => return Ok(None),
+            Err(error @ (OpenError::Format { .. } | OpenError::ForeignBroker { .. })) => return Err(error),
+            Err(error @ OpenError::Io { .. }) if !error.is_lasting() => return Err(error),
             _ => {}
         }
         let mut new = Self {
@@ -88,7 +89,11 @@ impl NewIndex {
         let installed = || {
             // The index must not have frames that are not durable.
             self.scan.repair()?;
-            unless_missing(std::fs::rename(self.layout.database(), dir.join("db.replaced")))?;
+            let mut kept = dir.join("db.replaced");
+            while kept.exists() {
+                kept.add_extension("later");
+            }
+            unless_missing(std::fs::rename(self.layout.database(), kept))?;
             unless_missing(std::fs::remove_file(self.layout.mark()))?;
             SyncMark::open(&self.layout.mark())?;
             std::fs::rename(self.folder(), self.layout.database())?;
@@ -166,6 +171,18 @@ impl Drop for NewIndex {
     fn drop(&mut self) {
         let _ = std::fs::remove_dir_all(self.folder());
     }
+}
+
+/// Reads the whole database, which verifies its checksums.
+fn is_readable(db: &Db) -> bool {
+    Family::ALL.into_iter().all(|family| {
+        let mut iterator = db.inner.raw_iterator_cf(&db.family(family));
+        iterator.seek_to_first();
+        while iterator.valid() {
+            iterator.next();
+        }
+        iterator.status().is_ok()
+    })
 }
 
 /// Returns the log files, their directory's id, and a scan from the newest file that has a frame.

@@ -151,7 +151,7 @@ fn found_cluster(flags: &Flags, backup_began_ms: Option<i64>) -> Result<()> {
         &survivors,
         jiff::Timestamp::now().as_millisecond().unsigned_abs(),
     );
-    let Inventory { gaps, unreadable, .. } = Inventory::take(&view, &recovery.image)?;
+    let Inventory { gaps, unreadable, .. } = Inventory::take(&view, &recovery.image, false)?;
     ensure!(unreadable.is_empty(), "{}", unreadable.join("; "));
     drop(view);
     let mut shown = Preview::of((owner.broker, backup_began_ms), &old, &recovery, &gaps);

@@ -124,3 +124,32 @@ fn deleted_log_files_leave_named_gaps_and_no_replaced_batch() {
     recorder.wait_durable(local, Offset(46));
     assert_eq!(read_bases(&store, local, 10), [10, 20, 25, 45]);
 }
+
+#[test]
+fn damaged_table_and_missing_manifest_are_rebuilt_in_turn() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, recorder) = open(dir.path());
+    let local = store.create(partition(0)).unwrap();
+    fill(&store, &recorder, local, 0, 5, LARGE);
+    let before = read_bases(&store, local, 0);
+    store.close().unwrap();
+    drop(store);
+    for part in [".sst", "MANIFEST"] {
+        for file in std::fs::read_dir(dir.path().join("db")).unwrap() {
+            let path = file.unwrap().path();
+            if !path.file_name().unwrap().to_string_lossy().contains(part) {
+                continue;
+            }
+            let mut bytes = std::fs::read(&path).unwrap();
+            bytes[3] ^= 1;
+            std::fs::remove_file(&path).unwrap();
+            if part == ".sst" {
+                std::fs::write(&path, bytes).unwrap();
+            }
+        }
+        build(dir.path()).expect(part).install().unwrap();
+        let (store, _) = open(dir.path());
+        assert_eq!(read_bases(&store, local, 0), before);
+        store.close().unwrap();
+    }
+}
