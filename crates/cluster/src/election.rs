@@ -196,7 +196,9 @@ impl<'a> Election<'a> {
         let has_mark = |member: &BrokerId, mark| image.broker(*member).is_some_and(|own| own.disk == mark);
         // A full broker still serves every read.
         let is_damaged = isr.iter().any(|member| has_mark(member, DiskPace::Damaged));
-        let is_heir = |member: &&BrokerId| is_damaged && active(member) && has_mark(member, DiskPace::Full);
+        let is_full =
+            |member: &BrokerId| has_mark(member, DiskPace::Full) || has_mark(member, DiskPace::FullAndOut);
+        let is_heir = |member: &&BrokerId| is_damaged && active(member) && is_full(member);
         let unfenced = |member: &&BrokerId| image.is_unfenced(**member);
         let old = self.registration;
         let preferred = old.replicas.first().filter(|_| self.prefer_first);

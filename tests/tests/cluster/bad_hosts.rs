@@ -241,7 +241,7 @@ async fn rebuilt_copy_yields_to_intact_replicas() -> Result<()> {
     std::fs::remove_dir_all(Path::new(&dirs[0]).join("db"))?;
     std::fs::remove_file(Path::new(&dirs[0]).join("batches/00000001.log"))?;
     tidelog.ok(&["log", "rebuild", &dirs[0], "--accept-loss"])?;
-    let founded = tidelog.json(&["recover", &dirs[0], "--with", "2,3", "--yes"])?;
+    let founded = tidelog.json(&["recover", &dirs[0], "--with", "2,3", "--yes", "-o", "json"])?;
     for dir in &dirs[1..] {
         let id = founded["cluster_id"].as_str().context("a cluster id")?;
         tidelog.ok(&["recover", dir, "--join", id, "--yes"])?;
