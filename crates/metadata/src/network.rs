@@ -17,7 +17,6 @@ use openraft::raft::{AppendEntriesRequest, SnapshotResponse, VoteRequest, VoteRe
 use parking_lot::Mutex;
 use prost::Message;
 use tidelog_proto::internal::v1::raft_client::RaftClient;
-use tidelog_types::BrokerId;
 use tidelog_types::limits::MAX_GRPC_MESSAGE_BYTES;
 use tonic::{Response, Status};
 
@@ -42,9 +41,9 @@ const MIN_BYTES_PER_SECOND: usize = 8 * 1024;
 
 type Failure = RPCError<TypeConfig>;
 
-/// The snapshot that each broker was sent last. openraft replaces a connection when the membership
+/// The snapshot that each node was sent last. openraft replaces a connection when the membership
 /// changes, and the next one goes on where that has stopped.
-type Departures = BTreeMap<Option<BrokerId>, Arc<Mutex<Departure>>>;
+type Departures = BTreeMap<RaftNodeId, Arc<Mutex<Departure>>>;
 
 /// Creates a [`Connection`] for each Raft peer.
 pub(crate) struct Network {
@@ -79,7 +78,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
             target,
             reach: Arc::clone(&self.reach),
             message_bytes: SMALL_BYTES,
-            departure: Arc::clone(self.departures.entry(target.broker()).or_default()),
+            departure: Arc::clone(self.departures.entry(target).or_default()),
         }
     }
 }
@@ -128,9 +127,11 @@ impl Connection {
 }
 
 /// Returns the size limit that follows a message of `sent` bytes. A failed one `took` no time.
+/// Messages are then empty until one is answered, so that a node that refuses them, such as a
+/// replaced one, does not fill its successor's link.
 fn next_size(limit: usize, sent: usize, took: Option<Duration>) -> usize {
     let next = match took {
-        None => SMALL_BYTES,
+        None => return 0,
         Some(_) if 2 * sent < limit => limit,
         Some(took) => (2 * limit).min(sent * 1000 / (took.as_millis() as usize + 1)),
     };
@@ -157,7 +158,7 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         message.entries.retain(|entry| {
             let is_first = bytes == 0;
             bytes += entry.encoded_len();
-            is_first || bytes <= self.message_bytes
+            (is_first && self.message_bytes > 0) || bytes <= self.message_bytes
         });
         let last = message.entries.last().and_then(|entry| entry.log_id.as_ref());
         let last = last.map(raft::log_id_from).or(previous);
@@ -233,6 +234,7 @@ mod tests {
             next_size(MAX_MESSAGE_BYTES, 100, Some(SYNC_TIMEOUT)),
             MAX_MESSAGE_BYTES
         );
-        assert_eq!(next_size(MAX_MESSAGE_BYTES, 100, None), SMALL_BYTES);
+        assert_eq!(next_size(MAX_MESSAGE_BYTES, 100, None), 0);
+        assert_eq!(next_size(0, 100, Some(SYNC_TIMEOUT)), SMALL_BYTES);
     }
 }
