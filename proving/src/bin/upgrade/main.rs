@@ -143,6 +143,8 @@ async fn upgrade(old: Option<&Path>, seconds: u64, bucket: Option<&Bucket>) -> R
         let (tidelog, scratch) = (Program::of(&run.cluster), run.cluster.folder());
         schemas::register_large(&tidelog, scratch, subject, LARGE_SCHEMA_BYTES)?;
     }
+    // The internal topics can only be created while all brokers run.
+    redrive(&run, leave_dead_letter(&run).await?).await?;
     fall_behind(&mut run, 1).await?;
     replace(&mut run, 1, new).await?;
     ensure!(snapshots(&mut run, 1)? == 1, "the new program got no snapshot");
