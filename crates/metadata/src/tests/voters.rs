@@ -152,7 +152,13 @@ async fn r17_former_voter_elects_the_new_one_that_lacks_the_last_entry() {
     let mut group = Group::serving(3, 3).await;
     let leader = group.leader().await;
     let (heir, former) = (leader % 3 + 1, (leader + 1) % 3 + 1);
-    let known = group.node(leader).raft().metrics().borrow_watched().clone();
+    let metrics = || group.node(leader).raft().metrics().borrow_watched().clone();
+    // The metrics may lag behind the last command's outcome.
+    let newest = (1..=3).map(|broker| group.node(broker).image().index.0).max();
+    group
+        .until(|| metrics().last_applied.map(|id| id.index) >= newest)
+        .await;
+    let known = metrics();
     let last = known.last_applied.unwrap();
     let has_all = |broker| group.node(broker).raft().metrics().borrow_watched().last_applied == Some(last);
     group.until(|| has_all(heir) && has_all(former)).await;
