@@ -65,7 +65,7 @@ use crate::config::MetadataConfig;
 use crate::membership::{self, other_nodes};
 use crate::node_id::RaftNodeId;
 use crate::peer::{Lane, PeerPool, is_of_other_cluster, status_text};
-use crate::raft_types::Raft;
+use crate::raft::Raft;
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 const HELLO_TIMEOUT: Duration = Duration::from_secs(1);

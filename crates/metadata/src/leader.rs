@@ -20,7 +20,7 @@ use crate::contact::LastContact;
 use crate::forming::find_leader;
 use crate::node_id::RaftNodeId;
 use crate::peer::PeerPool;
-use crate::raft_types::Raft;
+use crate::raft::Raft;
 use crate::step_down::Leadership;
 
 /// Interval between queries to the voters.

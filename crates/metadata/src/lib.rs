@@ -61,6 +61,7 @@ mod pre_vote;
 pub mod propose;
 mod quorum;
 mod quorum_check;
+mod raft;
 mod raft_election;
 mod raft_types;
 mod reach;

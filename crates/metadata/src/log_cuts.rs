@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::raft_types::Raft;
+use crate::raft::Raft;
 use crate::store::db::Db;
 
 /// Time that a snapshot gets before it is requested again.

@@ -8,7 +8,8 @@ use tidelog_types::BrokerId;
 
 use crate::node_id::RaftNodeId;
 use crate::peer::PeerPool;
-use crate::raft_types::{LogId, Membership, Raft};
+use crate::raft::Raft;
+use crate::raft_types::{LogId, Membership};
 
 /// Returns the voters that this node knows, with their peer addresses.
 pub(crate) fn voters(raft: &Raft, peers: &PeerPool) -> BTreeMap<BrokerId, String> {

@@ -24,7 +24,7 @@ use crate::codec::{DecodeError, raft, rpc};
 use crate::config::SYNC_TIMEOUT;
 use crate::node_id::RaftNodeId;
 use crate::peer::{Lane, PeerChannel, PeerPool};
-use crate::raft_types::{AppendResult, Snapshot, TypeConfig, Vote};
+use crate::raft_types::{AppendResult, MAX_MESSAGE_BYTES, Snapshot, TypeConfig, Vote};
 use crate::reach::Reach;
 use crate::snapshots::Departure;
 
@@ -34,8 +34,6 @@ const BACKOFF: Duration = Duration::from_millis(100);
 const INSTALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// A message may always be this large. A larger one must not delay the heartbeats.
 const SMALL_BYTES: usize = 32 * 1024;
-/// Maximum size of a message with several entries, or with a snapshot's segment.
-pub(crate) const MAX_MESSAGE_BYTES: usize = 1024 * 1024;
 /// A message has the time that it needs at this speed.
 const MIN_BYTES_PER_SECOND: usize = 8 * 1024;
 

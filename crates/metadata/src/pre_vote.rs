@@ -15,7 +15,8 @@ use tonic::Code;
 use crate::codec::raft::log_id_to;
 use crate::node_id::RaftNodeId;
 use crate::peer::{Lane, PeerPool};
-use crate::raft_types::{LogId, Raft};
+use crate::raft::Raft;
+use crate::raft_types::LogId;
 
 /// Interval at which `poll_until` rechecks its condition while responses are pending.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);

@@ -27,7 +27,8 @@ use crate::handle::Metadata;
 use crate::membership::other_nodes;
 use crate::node_id::RaftNodeId;
 use crate::peer::{Lane, is_refused};
-use crate::raft_types::{EncodedCommand, Raft};
+use crate::raft::Raft;
+use crate::raft_types::EncodedCommand;
 use crate::security_gate::Place;
 
 /// Maximum timeout of a proposal.

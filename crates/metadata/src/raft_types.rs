@@ -7,7 +7,8 @@ use openraft::BasicNode;
 use openraft::impls::leader_id_adv::LeaderId;
 use openraft::type_config::alias;
 
-use crate::store::state::StateMachine;
+/// Maximum size of a message with several entries, or with a snapshot's segment.
+pub(crate) const MAX_MESSAGE_BYTES: usize = 1024 * 1024;
 
 /// A command as stored in the log: protobuf bytes, decoded when applied.
 #[derive(Clone, PartialEq, Eq)]
@@ -43,7 +44,6 @@ pub(crate) type Entry = alias::EntryOf<TypeConfig>;
 pub(crate) type LogId = alias::LogIdOf<TypeConfig>;
 pub(crate) type Membership = openraft::Membership<u64, BasicNode>;
 pub(crate) type Metrics = openraft::RaftMetrics<TypeConfig>;
-pub(crate) type Raft = openraft::Raft<TypeConfig, StateMachine>;
 pub(crate) type Snapshot = alias::SnapshotOf<TypeConfig, Bytes>;
 pub(crate) type SnapshotMeta = alias::SnapshotMetaOf<TypeConfig>;
 pub(crate) type StoredMembership = alias::StoredMembershipOf<TypeConfig>;

@@ -31,7 +31,8 @@ use crate::membership_change::admit;
 use crate::node_id::RaftNodeId;
 use crate::peer::{CertifiedBroker, IdentityCheck, PeerRequest};
 use crate::propose::{LocalProposal, MAX_PROPOSE_TIMEOUT};
-use crate::raft_types::{LogId, Raft, TypeConfig, Vote};
+use crate::raft::Raft;
+use crate::raft_types::{LogId, TypeConfig, Vote};
 use crate::snapshots::{Arrival, Mismatch};
 
 /// Timeout for admitting a node to the group.

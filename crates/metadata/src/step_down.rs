@@ -18,7 +18,8 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::raft_types::{Raft, Vote, log_id};
+use crate::raft::Raft;
+use crate::raft_types::{Vote, log_id};
 
 /// A node id that belongs to no broker, since broker ids begin at 1.
 const NO_NODE: u64 = 0;

@@ -15,7 +15,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::node_id::RaftNodeId;
 use crate::peer::PeerPool;
-use crate::raft_types::{Metrics, Raft, stop_reason};
+use crate::raft::Raft;
+use crate::raft_types::{Metrics, stop_reason};
 use crate::step_down::Leadership;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);

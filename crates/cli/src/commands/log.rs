@@ -142,7 +142,7 @@ pub(crate) fn run(command: &Command) -> Result<()> {
         Command::Dump(flags) => dump(flags),
         Command::Verify(flags) => verify(flags),
         Command::Stats(flags) => stats(flags),
-        Command::Rebuild(flags) => log_rebuild::run(flags),
+        Command::Rebuild(flags) => log_rebuild::run(flags, &metadata_of(&flags.dir, Reach::Stored)?),
     }
 }
 

@@ -8,19 +8,18 @@ use std::path::PathBuf;
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 use serde::Serialize;
-use tidelog_broker_server::offline::{REBUILT_FILE, Reach, SAVED_FILE, empty_batches};
+use tidelog_broker_server::offline::{REBUILT_FILE, SAVED_FILE, SavedMetadata, empty_batches};
 use tidelog_cluster::ClusterImage;
 use tidelog_storage::rocks::{Filler, NewIndex};
 
-use super::backup::destination::write_durably;
-use super::log::metadata_of;
+use super::durable::write_durably;
 use crate::output::{self, OutputFlag};
 
 /// Flags of `tidelog log rebuild`.
 #[derive(Debug, Args)]
 pub(crate) struct Flags {
     /// A stopped broker's data directory
-    dir: PathBuf,
+    pub(super) dir: PathBuf,
     /// Go on although records may be missing. The directory then needs `tidelog recover`
     #[arg(long)]
     accept_loss: bool,
@@ -39,10 +38,9 @@ struct Rebuilt {
 }
 
 /// Runs the command.
-pub(super) fn run(flags: &Flags) -> Result<()> {
+pub(super) fn run(flags: &Flags, metadata: &SavedMetadata) -> Result<()> {
     super::keep_files_private();
-    let (dir, metadata) = (flags.dir.display(), metadata_of(&flags.dir, Reach::Stored)?);
-    let image = metadata.image();
+    let (dir, image) = (flags.dir.display(), metadata.image());
     let owners = image
         .brokers
         .values()

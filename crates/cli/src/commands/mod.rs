@@ -12,6 +12,7 @@ mod console;
 mod consume;
 mod delete;
 mod dev;
+mod durable;
 mod each;
 mod exchange;
 mod group;

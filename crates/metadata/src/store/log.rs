@@ -20,8 +20,7 @@ use super::keys::{RAFT, RaftKey};
 use super::snapshot::{Durable, SnapshotFile};
 use crate::codec::raft::{entry_from, entry_to, log_id_from, log_id_to, vote_from, vote_to};
 use crate::codec::{DecodeError, Value, decode, encode};
-use crate::network::MAX_MESSAGE_BYTES;
-use crate::raft_types::{Entry, LogId, TypeConfig, Vote};
+use crate::raft_types::{Entry, LogId, MAX_MESSAGE_BYTES, TypeConfig, Vote};
 
 /// Maximum time that a log purge waits for the snapshot that covers the purged entries. This is far
 /// longer than it takes to write the largest image.

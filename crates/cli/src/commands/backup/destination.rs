@@ -10,12 +10,13 @@
 //! Renaming the link completes a backup. Only then is the older one removed.
 
 use std::fs::{File, TryLockError};
-use std::io::{self, Write as _};
+use std::io;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 use tidelog_storage::create_dir_durably;
 
+use crate::commands::durable::sync_folder_of;
 use crate::exit::Failure;
 
 const LOCK: &str = "tidelog-backup.lock";
@@ -33,23 +34,6 @@ pub(super) struct Destination {
 pub(in crate::commands) fn is_in_destination(dir: &Path) -> bool {
     let found = dir.canonicalize().unwrap_or_default();
     found.ancestors().take(2).any(|folder| folder.join(LOCK).exists())
-}
-
-/// Durably creates or replaces a file, in one step.
-pub(in crate::commands) fn write_durably(path: &Path, bytes: &[u8]) -> Result<()> {
-    let write = || {
-        let aside = path.with_extension("new");
-        let mut file = File::create(&aside)?;
-        file.write_all(bytes)?;
-        file.sync_all()?;
-        std::fs::rename(aside, path)?;
-        sync_folder_of(path)
-    };
-    write().with_context(|| format!("writing {}", path.display()))
-}
-
-pub(in crate::commands) fn sync_folder_of(path: &Path) -> io::Result<()> {
-    File::open(path.parent().unwrap_or(path))?.sync_all()
 }
 
 impl Destination {

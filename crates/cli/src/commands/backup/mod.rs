@@ -17,10 +17,11 @@ use tidelog_broker_server::offline::SAVED_FILE;
 use tidelog_record::Batch;
 use tidelog_toolkit::units::duration;
 
-use self::destination::{Destination, sync_folder_of, write_durably};
+use self::destination::Destination;
 use self::manifest::{Content, Manifest};
 use self::moment::Moment;
 use self::pace::Pace;
+use super::durable::{sync_folder_of, write_durably};
 use super::log;
 use crate::args::ConnectFlags;
 use crate::exit::{Exit, Failure};

@@ -25,12 +25,13 @@ use tidelog_types::{BrokerId, ClusterId};
 use uuid::Uuid;
 
 use self::preview::Preview;
-use super::backup::destination::{is_in_destination, sync_folder_of, write_durably};
+use super::backup::destination::is_in_destination;
 use super::backup::manifest::{self, Manifest};
 use super::backup::moment::absent;
 use super::backup::pace::Pace;
 use super::bucket::{AccessFlags, reporting};
 use super::confirm::{self, ConfirmFlag};
+use super::durable::{sync_folder_of, write_durably};
 use super::log::{self, metadata_of};
 use crate::exit::{Exit, Failure};
 use crate::output::{self, OutputFlag, OutputFormat, join};

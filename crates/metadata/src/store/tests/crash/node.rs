@@ -10,7 +10,8 @@ use super::script::*;
 use super::*;
 use crate::network::Network;
 use crate::peer::PeerPool;
-use crate::raft_types::{Metrics, Raft, Snapshot};
+use crate::raft::Raft;
+use crate::raft_types::{Metrics, Snapshot};
 
 /// Timeout of one step.
 const STEP_TIMEOUT: Duration = Duration::from_secs(20);
