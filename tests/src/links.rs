@@ -31,7 +31,7 @@ use crate::ports::{self, ReservedPort};
 
 /// Maximum number of bytes in one read.
 const CHUNK: usize = 64 * 1024;
-/// The same while a direction is narrow, so that its connections take turns.
+/// Maximum size of a read while a direction is narrow, so that its connections take turns.
 const NARROW_CHUNK: usize = 2048;
 /// Maximum number of reads that are under way in a slow direction of a connection.
 const DELAYED_CHUNKS: usize = 256;

@@ -121,8 +121,8 @@ pub fn exchange(tidelog: &Program, program: &dyn Fn() -> Command, urls: &str, pr
     Ok(())
 }
 
-/// Registers an Avro schema whose documentation has about `bytes` of text that cannot be compressed.
-/// Returns the start of that text.
+/// Registers an Avro schema whose documentation has about `bytes` of text that cannot be
+/// compressed. Returns the start of that text.
 pub fn register_large(tidelog: &Program, scratch: &Path, subject: &str, bytes: usize) -> Result<String> {
     let words = std::iter::repeat_with(|| format!("{:016x}", rand::random::<u64>()));
     let doc: String = words.take(bytes / 16).collect();

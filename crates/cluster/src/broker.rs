@@ -52,7 +52,8 @@ pub enum DiskPace {
     Damaged,
     /// The broker refuses produces for lack of room. It leads only if no other in-sync replica can.
     Full,
-    /// The broker no longer replicates either, and leaves every ISR that is large enough without it.
+    /// The broker no longer replicates either, and leaves every ISR that is large enough without
+    /// it.
     FullAndOut,
 }
 

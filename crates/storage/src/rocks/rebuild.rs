@@ -44,8 +44,8 @@ pub struct NewIndex {
 }
 
 impl NewIndex {
-    /// Returns `None` if the directory opens, and its index can be read. `owners` are the data directories of the
-    /// cluster's brokers. Blocks while it reads all batches.
+    /// Returns `None` if the directory opens, and its index can be read. `owners` are the data
+    /// directories of the cluster's brokers. Blocks while it reads all batches.
     pub fn build(
         dir: &Path,
         (cluster, owners): (Option<ClusterId>, &BTreeMap<DirectoryId, BrokerId>),

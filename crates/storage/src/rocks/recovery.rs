@@ -42,7 +42,7 @@ pub(crate) fn open_files_read_only(
 }
 
 /// A database that is open read-only, and its identity if its creation was completed.
-pub(crate) type Found = (Db, Option<DirectoryMeta>);
+pub(crate) type UnchangedDb = (Db, Option<DirectoryMeta>);
 
 /// Result of the checks before opening.
 pub(crate) enum CheckResult {
@@ -120,7 +120,7 @@ pub(crate) fn check_before_opening(
     layout: &Layout,
     marked: u64,
     options: &RocksOptions,
-) -> Result<(CheckResult, Option<Found>), OpenError> {
+) -> Result<(CheckResult, Option<UnchangedDb>), OpenError> {
     let log_mark = layout
         .log_mark()
         .exists()

@@ -15,7 +15,7 @@ use super::times::TimeCursor;
 use super::{aborts, codec, reader};
 use crate::batch_header::BatchHeader;
 
-/// What a rebuild needs from its caller.
+/// The caller's means to fill gaps.
 #[derive(Debug, Clone, Copy)]
 pub struct Filler {
     /// Returns batches without records that cover these offsets.
@@ -126,7 +126,7 @@ fn close_gaps(db: &Db, local: LocalPartition, filler: Filler) -> Result<Gaps, St
         if let Some(last) =
             last.filter(|last| header.base_offset < end || header.leader_epoch < last.leader_epoch)
         {
-            // Of two batches that cannot both be in the log, the later leader's counts.
+            // The later leader's batch counts if two cannot both be in the log.
             if header.leader_epoch <= last.leader_epoch {
                 delete(&mut changes, header.base_offset);
                 continue;

@@ -1,9 +1,10 @@
 //! Tests a rolling upgrade under load. Three brokers of an earlier release are upgraded one at a
-//! time, rolled back, and upgraded again. In each direction one of them needs a snapshot. After each step a transaction must commit, and its record
-//! must die in a queue and be redriven. Then the upgrade is finalized. If that raises the feature
-//! level, the old program must refuse to start, and otherwise it must still serve. In the end every
-//! record must be stored exactly once, and a queue must work off all of them. Run by
-//! `cargo xtask upgrade`. With `--secure`, an open cluster is made secure instead.
+//! time, rolled back, and upgraded again. In each direction one of them needs a snapshot. After
+//! each step a transaction must commit, and its record must die in a queue and be redriven. Then
+//! the upgrade is finalized. If that raises the feature level, the old program must refuse to
+//! start, and otherwise it must still serve. In the end every record must be stored exactly once,
+//! and a queue must work off all of them. Run by `cargo xtask upgrade`. With `--secure`, an open
+//! cluster is made secure instead.
 
 mod bucket;
 
