@@ -62,7 +62,7 @@ struct Args {
     #[arg(long, conflicts_with = "secure")]
     bucket: bool,
     /// Duration of the load, in seconds; the brokers must be upgraded by then
-    #[arg(long, default_value_t = 360, default_value_if("bucket", "true", "540"))]
+    #[arg(long, default_value_t = 600, default_value_if("bucket", "true", "780"))]
     seconds: u64,
 }
 
