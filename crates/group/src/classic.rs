@@ -202,9 +202,13 @@ impl ClassicGroup {
     }
 
     /// Restores a group from the log. The members stay in their generation, and each gets a fresh
-    /// session.
+    /// session. If some are gone since, the others must join again.
     pub(crate) fn restored(value: GroupValue, classic: &ClassicValue, now: Duration) -> Self {
-        let members = classic.members.iter().map(|(id, (value, assignment))| {
+        let present = classic
+            .members
+            .iter()
+            .filter(|(_, (member, _))| !member.is_gone());
+        let members = present.map(|(id, (value, assignment))| {
             let member = Member {
                 value: Arc::clone(value),
                 assignment: Arc::clone(assignment),
@@ -218,7 +222,11 @@ impl ClassicGroup {
         });
         let members: BTreeMap<_, _> = members.collect();
         Self {
-            phase: if members.is_empty() {
+            phase: if members.len() < classic.members.len() {
+                let timeouts = members.values().map(|member| member.value.rebalance_timeout);
+                let until = now + timeouts.max().unwrap_or_default();
+                Phase::Preparing { until, first: None }
+            } else if members.is_empty() {
                 Phase::Empty
             } else {
                 Phase::Stable
@@ -227,7 +235,10 @@ impl ClassicGroup {
             newest: value.epoch.0,
             protocol_type: Arc::clone(&classic.protocol_type),
             protocol: classic.protocol.clone(),
-            leader: classic.leader.clone(),
+            leader: classic
+                .leader
+                .clone()
+                .filter(|leader| members.contains_key(leader)),
             members,
             topic_ids: Arc::clone(&classic.topic_ids),
             sync_deadline: Duration::ZERO,

@@ -239,7 +239,7 @@ pub struct ClassicMember {
     pub client_id: String,
     /// The host that the client connects from.
     pub client_host: String,
-    /// Maximum time between heartbeats.
+    /// Maximum time between heartbeats. Zero for a member that is gone since the last assignment.
     pub session_timeout: Duration,
     /// Maximum time that the member may take to rejoin in a rebalance.
     pub rebalance_timeout: Duration,
@@ -265,6 +265,10 @@ pub(crate) fn bytes_of(protocols: &[ClassicProtocol]) -> usize {
 }
 
 impl ClassicMember {
+    pub(crate) const fn is_gone(&self) -> bool {
+        self.session_timeout.is_zero()
+    }
+
     pub(crate) fn memory_bytes(&self, assignment: &[u8]) -> usize {
         MEMBER_BYTES + bytes_of(&self.protocols) + assignment.len()
     }

@@ -335,6 +335,23 @@ fn new_coordinator_continues_in_last_assigned_generation() {
 }
 
 #[test]
+fn new_coordinator_does_not_wait_for_a_member_that_is_gone() {
+    for has_left in [true, false] {
+        let mut bench = Bench::with_two();
+        if has_left {
+            bench.leave(2);
+        } else {
+            bench.pass(SESSION / 2);
+            bench.beat(1, 1);
+            bench.pass(SESSION / 2);
+        }
+        bench.fail_over();
+        assert_eq!(bench.beat(1, 1), Some(ErrorCode::RebalanceInProgress));
+        assert_eq!(generation(&bench.classic(10, again(1)), 10), (2, 1, 1));
+    }
+}
+
+#[test]
 fn assignment_is_sent_only_once_replicated() {
     let mut bench = Bench::new(&[1]);
     bench.classic(1, new(1));

@@ -233,7 +233,8 @@ impl World {
         let latest = self.bench.coordinator.latest().group(&group_id());
         let has_place = latest.and_then(Group::classic).is_some_and(|classic| {
             let mut members = classic.members.values();
-            instance.is_some() && members.any(|(member, _)| member.instance_id == instance)
+            instance.is_some()
+                && members.any(|(member, _)| member.instance_id == instance && !member.is_gone())
         });
         let goes_on = id.is_none() && has_place && self.phase() == Some(GroupPhase::Stable);
         let join = ClassicJoin {

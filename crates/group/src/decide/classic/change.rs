@@ -14,9 +14,12 @@ use crate::command::{
     ClassicAssignment, ClassicGeneration, ClassicResponse, Decision, Effect, MemberMetadata, Reply,
 };
 use crate::ids::{GroupEpoch, MemberId, RequestId};
-use crate::record::{AssignedIds, ClassicProtocol, GroupValue, Record};
+use crate::record::{AssignedIds, ClassicProtocol, ClassicValue, GroupValue, Record};
 use crate::state::Group;
 use crate::{consumer_protocol, errors};
+
+/// Each departure writes the whole stored generation again, until that adds up to this many bytes.
+const MAX_REWRITTEN_BYTES: usize = 16 * 1024 * 1024;
 
 pub(super) struct Change<'a> {
     pub(super) context: Context<'a>,
@@ -29,6 +32,7 @@ pub(super) struct Change<'a> {
     /// True if the whole group must be persisted, because it has a new assignment or has become
     /// empty.
     is_written: bool,
+    has_removed: bool,
 }
 
 impl<'a> Change<'a> {
@@ -46,6 +50,7 @@ impl<'a> Change<'a> {
             effects: Vec::new(),
             is_numbered: false,
             is_written: false,
+            has_removed: false,
         }
     }
 
@@ -140,6 +145,7 @@ impl<'a> Change<'a> {
     pub(super) fn complete(&mut self) {
         let now = self.now();
         let stays = |member: &Member| member.joining.is_some() || member.value.instance_id.is_some();
+        self.has_removed |= !self.group.members.values().all(stays);
         self.group.members.retain(|_, member| stays(member));
         let mut joined = self
             .group
@@ -193,6 +199,7 @@ impl<'a> Change<'a> {
         let Some(member) = self.group.members.remove(id) else {
             return;
         };
+        self.has_removed = true;
         if !mutant::is_on(Mutant::ForgetHeldRequests) {
             self.refuse_parked(&member, why);
         }
@@ -220,6 +227,11 @@ impl<'a> Change<'a> {
                 group: self.id.clone(),
                 value: Some(Arc::new(self.group.value())),
             });
+        } else if let Some(value) = self.with_ended_sessions() {
+            records.push(Record::Classic {
+                group: self.id.clone(),
+                value: Some(Arc::new(value)),
+            });
         }
         Decision {
             records,
@@ -228,6 +240,29 @@ impl<'a> Change<'a> {
             classic: Some(Arc::new(self.group)),
             ..Decision::default()
         }
+    }
+
+    /// Returns the stored generation with a session of zero for each member that this change has
+    /// removed, if it has such a member. The next coordinator then does not wait for it.
+    fn with_ended_sessions(&self) -> Option<ClassicValue> {
+        let stored = self
+            .context
+            .state
+            .group(self.id)
+            .filter(|_| self.has_removed)?
+            .classic()?;
+        let ended = stored.members.values().filter(|(member, _)| member.is_gone());
+        if ended.count() * stored.memory_bytes() > MAX_REWRITTEN_BYTES {
+            return None;
+        }
+        let (mut value, mut is_changed) = (ClassicValue::clone(stored), false);
+        for (id, (member, _)) in &mut value.members {
+            if !member.is_gone() && !self.group.members.contains_key(id) {
+                Arc::make_mut(member).session_timeout = Duration::ZERO;
+                is_changed = true;
+            }
+        }
+        is_changed.then_some(value)
     }
 
     /// Returns the group record with the new generation number. The record keeps its previous
