@@ -17,6 +17,9 @@ use crate::messages::{AppendOutcome, AppendRequest, Assignment, FollowerDurable,
 use crate::producers::SequenceCheck;
 use crate::transactions;
 
+/// Followers may lag this many times as long if their leader delays them all.
+const LAG_FACTOR_OF_SLOW_LEADER: u32 = 6;
+
 /// The state of a leader replica.
 #[derive(Debug, Clone)]
 pub struct Leader {
@@ -424,6 +427,11 @@ impl Leader {
             }
             return;
         }
+        let longest_lag = if self.delays_all(log, now, lag_time_max, last_seen) {
+            lag_time_max * LAG_FACTOR_OF_SLOW_LEADER
+        } else {
+            lag_time_max
+        };
         let mut staying = self.isr.clone();
         staying.retain(|broker| {
             let Some(progress) = self.followers.get_mut(broker) else {
@@ -434,7 +442,7 @@ impl Leader {
             if progress.has(log.written_end) {
                 progress.caught_up_at = progress.caught_up_at.max(last_seen(*broker));
             }
-            progress.is_stuck = now.saturating_sub(progress.caught_up_at) > lag_time_max;
+            progress.is_stuck = now.saturating_sub(progress.caught_up_at) > longest_lag;
             !progress.is_stuck
         });
         for (broker, progress) in &mut self.followers {
@@ -448,6 +456,27 @@ impl Leader {
         } else {
             self.propose_joins(log, now, effects);
         }
+    }
+
+    /// True if the ISR's followers all lag although they respond, so that this broker is the likely
+    /// cause. Without them it would commit nothing, and could not hand the partition over (R7).
+    fn delays_all(
+        &self,
+        log: &ReplicaLog,
+        now: Duration,
+        lag_time_max: Duration,
+        last_seen: &dyn Fn(BrokerId) -> Duration,
+    ) -> bool {
+        let is_delayed = |(broker, progress): (&BrokerId, &Progress)| {
+            !progress.has(log.written_end)
+                && now.saturating_sub(progress.caught_up_at) > lag_time_max / 2
+                && now.saturating_sub(last_seen(*broker)) <= lag_time_max
+        };
+        let mut in_sync = self
+            .followers
+            .iter()
+            .filter(|(broker, _)| self.isr.contains(broker));
+        self.min_isr > 1 && self.isr.len() > 2 && in_sync.all(is_delayed)
     }
 
     /// True if [`Leader::tick`] has work to do.

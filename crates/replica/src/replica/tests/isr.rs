@@ -65,6 +65,19 @@ fn r7_lagging_replica_leaves() {
     assert_eq!(effects, [Effect::ProposeIsr(proposal(1, &[1, 2]))]);
 }
 
+#[test]
+fn r7_leader_that_delays_all_followers_keeps_them_longer() {
+    let mut leader = leader(&[1, 2, 3]);
+    append(&mut leader, 1);
+    leader.written(Offset(1));
+    let mut tick = |seconds| {
+        let now = Duration::from_secs(seconds);
+        leader.tick(now, &|_| now)
+    };
+    assert!((1..=60).all(|seconds| tick(seconds).is_empty()));
+    assert_eq!(tick(61), [Effect::ProposeIsr(proposal(1, &[1]))]);
+}
+
 /// A replica that was removed for lagging must make progress before it rejoins. Having all
 /// committed records is not enough, because with too few in-sync replicas nothing new is committed.
 #[test]
