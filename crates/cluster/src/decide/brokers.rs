@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use tidelog_types::advice::Explanation;
 use tidelog_types::mutant::{self, Mutant};
-use tidelog_types::{BrokerEpoch, BrokerId, ErrorCode, Refusal};
+use tidelog_types::{BrokerEpoch, BrokerId, ErrorCode, PartitionRegistration, Refusal};
 
 use super::{Decision, deletion, partition_change, registered, replicas_of};
 use crate::broker::{BrokerImage, DiskPace};
@@ -13,7 +13,7 @@ use crate::change::Change;
 use crate::command::{MarkBroker, MarkSick, RegisterBroker, ReportWrites};
 use crate::ids::BrokerIncarnation;
 use crate::image::{ClusterImage, MetadataIndex};
-use crate::level::{FOURTH, SIXTH};
+use crate::level::{FOURTH, SEVENTH, SIXTH};
 use crate::outcome::CommandOutput;
 use crate::placement::{Spot, check_rack};
 use crate::retirement;
@@ -304,16 +304,36 @@ pub(super) fn active(image: &ClusterImage) -> Vec<BrokerId> {
         .collect()
 }
 
+/// True if the broker's former directory may hold the only copy of a partition. A recovery with that
+/// directory gives up whatever the new one alone has.
+fn awaits_old_directory(image: &ClusterImage, broker: &BrokerImage) -> bool {
+    let is_lost = |known: &PartitionRegistration| {
+        known.isr.is_empty() && known.elr.is_empty() && known.replicas.contains(&broker.id)
+    };
+    image.feature_level >= SEVENTH
+        && broker.emptied_in.is_some()
+        && image.kept_partitions().any(|(_, known)| is_lost(known))
+}
+
 /// The active brokers that may get new replicas. Brokers with slow disks are left out, unless fewer
-/// than `replicas` would remain.
+/// than `replicas` would remain. So is one that awaits its old directory, for a single replica.
 pub(super) fn for_new_replicas<'a>(
     image: &'a ClusterImage,
     active: &[BrokerId],
     replicas: u32,
 ) -> Vec<Spot<'a>> {
     let all = active.iter().filter_map(|id| image.broker(*id));
-    let is_choosy = all.clone().filter(|broker| broker.should_lead()).count() >= replicas as usize;
-    all.filter(|broker| !is_choosy || broker.should_lead())
+    let is_fit = |broker: &&Arc<BrokerImage>| {
+        broker.should_lead() && (replicas > 1 || !awaits_old_directory(image, broker))
+    };
+    let fit: Vec<_> = all.clone().filter(is_fit).collect();
+    let chosen = if fit.len() >= replicas as usize {
+        fit
+    } else {
+        all.collect()
+    };
+    chosen
+        .into_iter()
         .map(|broker| Spot {
             id: broker.id,
             rack: broker.rack.as_deref(),

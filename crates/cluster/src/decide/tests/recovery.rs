@@ -178,3 +178,25 @@ fn r19_second_recovery_no_longer_waits_for_a_missing_survivor() {
         (Some(id(1)), 1)
     );
 }
+
+#[test]
+fn broker_whose_old_directory_is_needed_gets_no_new_only_copy() {
+    for has_lost_a_partition in [false, true] {
+        let mut log = Log::with_brokers(3);
+        let factor = if has_lost_a_partition { 1 } else { 3 };
+        log.apply(Command::CreateTopic(topic("t", 3, factor, &[])))
+            .unwrap();
+        log.fence(3);
+        log.start(3, 2);
+        let new = CreateTopic {
+            topic_id: topic_id(2),
+            ..topic("u", 6, 1, &[])
+        };
+        log.apply(Command::CreateTopic(new)).unwrap();
+        let placed = &log.image.topic(topic_id(2)).unwrap().partitions;
+        assert_eq!(
+            placed.iter().all(|one| one.replicas != [id(3)]),
+            has_lost_a_partition
+        );
+    }
+}
