@@ -12,12 +12,10 @@ pub mod config;
 pub mod http;
 pub mod offline;
 pub mod open_files;
-mod pinned;
 pub mod restore;
 pub mod server;
 
 pub use offline::read_topic_names;
-pub use pinned::with_named_paths;
 pub use server::{Addresses, Server, StartError};
 pub use tidelog_broker::service::AUDIT_TARGET;
 pub use tidelog_cluster::configs::{NAMES as TOPIC_CONFIGS, has_no_effect};

@@ -3,6 +3,7 @@
 
 mod batch_header;
 mod cache;
+pub mod pinned;
 pub mod rocks;
 
 #[cfg(feature = "fuzzing")]

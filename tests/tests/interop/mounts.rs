@@ -117,3 +117,47 @@ async fn late_mount_stops_the_broker_and_leaves_the_real_directory_as_it_was() -
     assert_eq!(read.trim(), "kept");
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn mount_over_a_folder_stops_the_broker_and_costs_no_record() -> Result<()> {
+    let mut cluster = Cluster::start(1).await?;
+    let tidelog = Program::of(&cluster);
+    tidelog.ok(&["topic", "create", TOPIC, "-p", "1"])?;
+    let (broker, mut sent) = (cluster.broker(1), String::new());
+    for folder in ["db", "batches", "metadata", "metadata/db"] {
+        let line = format!("{folder}\n");
+        ensure!(
+            tidelog
+                .run_with_input(&["produce", TOPIC], &line)?
+                .status
+                .success()
+        );
+        sent += &line;
+        let (point, other) = (broker.data_dir().join(folder), tempfile::tempdir()?);
+        ensure!(
+            Command::new("mount")
+                .arg("--bind")
+                .args([other.path(), &point])
+                .status()?
+                .success()
+        );
+        let ended = broker.wait_ended(READY).await;
+        ensure!(Command::new("umount").arg(&point).status()?.success());
+        ended?;
+        let log = broker.log_tail();
+        ensure!(log.contains(&*point.to_string_lossy()), "{log}");
+        ensure!(
+            other.path().read_dir()?.next().is_none(),
+            "it wrote over {folder}"
+        );
+        broker.start()?;
+        broker.wait_ready(READY).await?;
+    }
+    assert_eq!(
+        tidelog
+            .ok(&["consume", TOPIC, "--from", "beginning", "--until-end"])?
+            .trim(),
+        sent.trim()
+    );
+    Ok(())
+}

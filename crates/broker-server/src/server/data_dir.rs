@@ -1,23 +1,26 @@
-//! Creates the data directory and keeps it private.
+//! Creates the data directory, keeps it private, and watches its path.
 
 use std::fs::Permissions;
 use std::io;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use rustix::fs::{Access, access};
 use rustix::io::Errno;
 use rustix::process::geteuid;
+use tidelog_broker::ticks;
 use tidelog_log::StoreListener;
 use tidelog_metadata::Metadata;
+use tidelog_storage::pinned::PinnedDir;
 use tidelog_storage::rocks::READ_ONLY_REMEDY;
 use tidelog_storage::{RocksOptions, RocksStore, create_dir_durably};
 use tidelog_types::shell::ShellWord;
 
 use super::StartError;
-use crate::pinned::PinnedDir;
 
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// Directory mode that denies all access to other users.
 const PRIVATE: u32 = 0o700;
 /// The metadata directories. They are created durably, so that a crash cannot lose the Raft votes,
@@ -71,6 +74,23 @@ pub(super) fn open_store(
             source,
         })
     })
+}
+
+/// Waits until the path of the directory or of one of its folders leads elsewhere, and describes that.
+/// The broker must then stop, because its next start would not find what it acknowledges.
+pub(super) async fn replaced(dir: PinnedDir) -> String {
+    let mut checks = ticks::every(CHECK_INTERVAL);
+    loop {
+        checks.tick().await;
+        let dir = dir.clone();
+        if let Ok(Some(path)) = tokio::task::spawn_blocking(move || dir.replaced()).await {
+            return format!(
+                "the directory {} was moved, or something was mounted over it, and nothing is written to what \
+                 is there now; start the broker when its own disk is mounted at that path",
+                path.display()
+            );
+        }
+    }
 }
 
 fn not_writable(data_dir: &Path, owner: u32, user: u32) -> io::Error {

@@ -9,6 +9,7 @@ use tidelog_broker::replication;
 use tidelog_cluster::image::ClusterImage;
 use tidelog_cluster::level;
 use tidelog_metadata::Metadata;
+use tidelog_storage::pinned::PinnedDir;
 use tidelog_storage::{OpenError, RocksStore};
 use tidelog_types::{BrokerEpoch, BrokerId};
 use tokio::sync::watch;
@@ -17,8 +18,7 @@ use tokio_util::task::TaskTracker;
 
 use super::disk::{DiskWatch, mark};
 use super::hooks::Fatal;
-use super::{census, shape};
-use crate::pinned::PinnedDir;
+use super::{census, data_dir, shape};
 
 /// The components needed to join the cluster.
 pub(super) struct BringUp {
@@ -51,7 +51,10 @@ pub(super) fn start(tasks: &TaskTracker, bring_up: BringUp, disk: DiskWatch, sto
             fatal.fail(format!("the metadata log stopped: {reason}"));
         }
     });
-    let (replaced, fatal) = (bring_up.data_dir.clone().replaced(), bring_up.fatal.clone());
+    let (replaced, fatal) = (
+        data_dir::replaced(bring_up.data_dir.clone()),
+        bring_up.fatal.clone(),
+    );
     let watching = async move { fatal.fail(replaced.await) };
     tasks.spawn(bring_up.stopping.clone().run_until_cancelled_owned(watching));
     let marking = mark::keep(

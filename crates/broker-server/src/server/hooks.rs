@@ -28,7 +28,7 @@ impl Fatal {
     }
 
     pub(super) fn fail(&self, mut reason: String) {
-        reason = crate::pinned::with_named_paths(&reason).into_owned();
+        reason = tidelog_storage::pinned::with_named_paths(&reason).into_owned();
         self.0.send_if_modified(|first| {
             let is_first = first.is_none();
             if is_first {

@@ -264,7 +264,7 @@ impl Components<'_> {
             started: Instant::now(),
             heartbeat_interval: config.replication.heartbeat,
             health: Arc::clone(self.health),
-            data_dir: crate::pinned::with_named_paths(&config.data_dir.to_string_lossy()).into(),
+            data_dir: tidelog_storage::pinned::with_named_paths(&config.data_dir.to_string_lossy()).into(),
             disk: Arc::new(move || disk.space()),
         }
     }

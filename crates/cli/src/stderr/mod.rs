@@ -54,7 +54,7 @@ pub(crate) fn lines(text: &str) {
 /// Writes bytes that end with a newline to standard error.
 pub(crate) fn emit(mut bytes: Vec<u8>) {
     if let Ok(std::borrow::Cow::Owned(text)) =
-        str::from_utf8(&bytes).map(tidelog_broker_server::with_named_paths)
+        str::from_utf8(&bytes).map(tidelog_storage::pinned::with_named_paths)
     {
         bytes = text.into_bytes();
     }

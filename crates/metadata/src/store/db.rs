@@ -21,6 +21,7 @@ use rocksdb::{
     WriteBatch, WriteOptions,
 };
 use thiserror::Error;
+use tidelog_storage::pinned::pin_folder;
 use tidelog_storage::rocks::{BackgroundWatch, DiskWaits, SyncMark, open_unchanged, safe_options};
 use tidelog_types::crash::point;
 use tidelog_types::{BrokerId, DirectoryId};
@@ -208,7 +209,8 @@ impl Db {
     pub(crate) fn open(folder: &Path, closed: CancellationToken) -> Result<Self, DbError> {
         look(folder)?;
         let path = folder.join(DATABASE);
-        std::fs::create_dir_all(&path).map_err(io("creating its folder"))?;
+        let path = std::fs::create_dir_all(&path).and_then(|()| pin_folder(path));
+        let path = path.map_err(io("creating its folder"))?;
         let mark = SyncMark::open(&folder.join(MARK)).map_err(io("reading the file `metadata/mark`"))?;
         let rocks = Arc::new(DB::open_cf_descriptors(&database_options(), &path, families())?);
         let (queue, jobs) = mpsc::channel(QUEUE_LENGTH);

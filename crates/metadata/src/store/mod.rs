@@ -24,6 +24,7 @@ use db::Db;
 use log::LogStore;
 use snapshot::SnapshotFile;
 use state::StateMachine;
+use tidelog_storage::pinned::pin_folder;
 use tidelog_storage::rocks::DiskWaits;
 use tokio_util::sync::CancellationToken;
 
@@ -71,6 +72,7 @@ pub(crate) async fn open(path: &Path, owner: &Owner) -> Result<Stores, DbError> 
     let db = Arc::new(Db::open(path, closed.clone())?);
     identity::claim(&db, path, owner, has_snapshot).await?;
     let waits = db.waits();
+    let snapshot_folder = pin_folder(snapshot_folder).map_err(db::io("opening the folder `snapshots`"))?;
     let snapshots = Arc::new(SnapshotFile::open(&snapshot_folder)?);
     let mut state = StateMachine::open(Arc::clone(&db), Arc::clone(&snapshots))?;
     state.recover().await?;

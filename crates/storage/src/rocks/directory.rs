@@ -24,6 +24,7 @@ use super::db::{Db, Family};
 use super::error_text::{REMEDY, is_damage, remedy};
 use super::keys::{self, FORMAT_LOG_FILES, FORMAT_WAL, MetaKind};
 use super::options::RocksOptions;
+use crate::pinned::pin_folder;
 
 /// Identity and state of a data directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -204,15 +205,21 @@ pub fn create_dir_durably(path: &Path) -> io::Result<()> {
 #[derive(Debug, Clone)]
 pub(crate) struct Layout {
     pub(crate) dir: PathBuf,
+    database: PathBuf,
+    log_files: PathBuf,
 }
 
 impl Layout {
     pub(crate) fn new(dir: &Path) -> Self {
-        Self { dir: dir.to_owned() }
+        Self {
+            dir: dir.to_owned(),
+            database: dir.join("db"),
+            log_files: dir.join("batches"),
+        }
     }
 
     pub(crate) fn database(&self) -> PathBuf {
-        self.dir.join("db")
+        self.database.clone()
     }
 
     /// Returns the folder of hard links through which deleted files are freed gradually. See
@@ -226,7 +233,7 @@ impl Layout {
     }
 
     pub(crate) fn log_files(&self) -> PathBuf {
-        self.dir.join("batches")
+        self.log_files.clone()
     }
 
     /// Path of the log files' sync mark, which holds a frame number. This cannot share the file
@@ -291,9 +298,14 @@ impl Layout {
         }
     }
 
-    /// Creates the database's folder.
-    pub(crate) fn make_database_folder(&self) -> Result<(), OpenError> {
-        create_dir_durably(&self.database()).map_err(|error| self.io("creating the database folder", error))
+    /// Creates the database's folder. In a pinned directory, also pins that and the log files'.
+    pub(crate) fn make_folders(&mut self) -> Result<(), OpenError> {
+        let made = create_dir_durably(&self.database).and_then(|()| {
+            self.database = pin_folder(self.database())?;
+            self.log_files = pin_folder(self.log_files())?;
+            Ok(())
+        });
+        made.map_err(|error| self.io("creating the folders `db` and `batches`", error))
     }
 
     pub(crate) fn io(&self, what: &'static str, source: io::Error) -> OpenError {

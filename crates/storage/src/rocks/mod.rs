@@ -175,7 +175,7 @@ impl RocksStore {
         listener: Arc<dyn StoreListener>,
         check: impl FnOnce((DirectoryId, Option<ClusterId>)) -> Result<(), E>,
     ) -> Result<Arc<Self>, E> {
-        let layout = Layout::new(dir);
+        let mut layout = Layout::new(dir);
         let lock = layout.lock()?;
         if !layout.mark().exists() && layout.has_database_files() {
             let what = "the file `mark`, which is needed to detect lost writes, is missing".to_owned();
@@ -199,7 +199,7 @@ impl RocksStore {
                 .map_err(|error| layout.io("deleting unfinished blob files", error))?;
         }
         let mut mark = SyncMark::open(&layout.mark()).map_err(unread)?;
-        layout.make_database_folder()?;
+        layout.make_folders()?;
         links::remove_abandoned(dir);
         let mut freeing = GradualDeleter::new(&layout);
         freeing.make_room();

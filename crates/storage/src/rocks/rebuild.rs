@@ -85,7 +85,7 @@ impl NewIndex {
 
     /// Durably puts the new index in the place of the old one.
     pub fn install(self) -> Result<(), OpenError> {
-        let Layout { dir } = &self.layout;
+        let dir = &self.layout.dir;
         let installed = || {
             // The index must not have frames that are not durable.
             self.scan.repair()?;
