@@ -3416,6 +3416,10 @@ pub struct WorkRequest {
     pub credit: u32,
     #[prost(message, optional, tag = "4")]
     pub close: ::core::option::Option<WorkClose>,
+    /// The number of messages that this stream has brought so far. The broker renews the locks of the later ones, if they are
+    /// due. For slow links, set it in every request, and send one each second while a part of an event has arrived.
+    #[prost(uint64, optional, tag = "5")]
+    pub received: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WorkStart {

@@ -6,6 +6,7 @@
 mod decode;
 pub(crate) mod encode;
 mod stream;
+mod under_way;
 
 use futures::stream::{BoxStream, StreamExt as _, empty, iter};
 use prost::Message as _;

@@ -8,6 +8,14 @@ use std::time::Duration;
 const TARGET: Duration = Duration::from_secs(2);
 /// Smallest limit. A broker returns a whole batch even if that is larger.
 const MIN_BYTES: u32 = 256 * 1024;
+/// Speed of the slowest link that a produce waits for, in bytes a second.
+const SLOWEST_LINK: u32 = 16 * 1024;
+
+/// Returns the time that a request's timeout gets for the journey of these bytes. The sender cannot
+/// see their progress, and a dead connection ends by itself.
+pub(crate) fn travel_time(bytes: usize) -> Duration {
+    Duration::from_secs(bytes as u64) / SLOWEST_LINK
+}
 
 /// The limit on the responses of one stream.
 #[derive(Debug, Default)]

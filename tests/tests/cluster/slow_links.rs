@@ -1,12 +1,12 @@
-//! A broker behind 1 Mbit/s with 100 ms of delay catches up, and gets little twice.
+//! Brokers and clients behind 1 Mbit/s with 100 ms of delay finish, and get little twice.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use tidelog_client::{Client, NewTopic, Record};
-use tidelog_tests::cluster::Cluster;
-use tidelog_tests::links::{Bottleneck, Links, start_cluster};
+use tidelog_client::{Client, NewQueue, NewTopic, Record};
+use tidelog_tests::cluster::{Cluster, Layout};
+use tidelog_tests::links::{Bottleneck, ClientLinks, Links, Slowness, start_cluster};
 use tidelog_tests::program::Program;
 use tidelog_tests::{schemas, wait};
 
@@ -90,4 +90,33 @@ async fn returning_broker_gets_the_metadata_log() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn new_broker_gets_a_snapshot() -> Result<()> {
     broker_gets_large_metadata(true).await
+}
+
+/// Each record travels for longer than the request's timeout, and then than its lock.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn record_outlasts_a_timeout_and_a_lock_on_its_way() -> Result<()> {
+    let (mut cluster, mut links) = (Cluster::lay_out(&Layout::of(1))?, ClientLinks::default());
+    links.attach(cluster.broker(1))?;
+    let _cluster = cluster.started().await?;
+    let client = Client::builder(links.bootstrap()).connect().await?;
+    let queue = NewQueue::with_own_topic("far").config("share.delivery.count.limit", "1");
+    client.admin().create_queue(queue).await?;
+    links.slow_down(Slowness {
+        delay: Duration::from_millis(100),
+        bytes_per_second: Some(125_000),
+        upload_bytes_per_second: Some(125_000),
+    });
+    let limit = Duration::from_secs(4);
+    let producer = client.producer().request_timeout(limit).build().await?;
+    for _ in 0..2 {
+        let value: Vec<u8> = rand::random_iter().take(DATA_BYTES / 3).collect();
+        producer.send(Record::to("far").value(value)).await?;
+    }
+    let worker = client.queue("far").lock(limit).prefetch(2).build().await?;
+    for _ in 0..2 {
+        let message = tokio::time::timeout(TIMEOUT, worker.recv()).await??;
+        assert_eq!(message.delivery(), 1);
+        message.accept().await?;
+    }
+    Ok(())
 }

@@ -6,16 +6,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::FutureExt as _;
 use futures::stream::{FuturesUnordered, Stream, StreamExt as _, iter};
+use parking_lot::Mutex;
 use prost::Message as _;
 use tidelog_broker::service::Caller;
 use tidelog_broker::service::queues::work::{Resumption, Worker};
 use tidelog_broker::service::queues::{Demand, QueueService};
 use tidelog_proto::v1;
 use tidelog_proto::v1::work_event::Event;
-use tidelog_share::SessionId;
-use tidelog_share::command::Credit;
+use tidelog_share::command::{Credit, Outcome};
 use tidelog_share::report::Hindrance;
+use tidelog_share::{Receipt, SessionId};
 use tidelog_types::{ErrorCode, GroupId, Refusal};
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::{Instant, sleep, timeout};
@@ -25,6 +27,7 @@ use tonic::{Status, Streaming};
 
 use super::decode::{self, MESSAGES_BYTES, invalid};
 use super::encode;
+use super::under_way::UnderWay;
 use crate::cost::{Cost, MessageCharge};
 use crate::encoded;
 use crate::serve::undecodable;
@@ -63,6 +66,7 @@ pub(super) fn serve(
         cost: cost.clone(),
         events,
         credit,
+        under_way: Mutex::new(UnderWay::new(MAX_CREDIT as usize)),
     };
     tokio::spawn(cost.run(Box::pin(async move {
         let ended = tokio::select! {
@@ -95,6 +99,7 @@ struct WorkStream {
     events: mpsc::Sender<Bytes>,
     /// Number of further messages that the worker allows.
     credit: watch::Sender<u32>,
+    under_way: Mutex<UnderWay<Receipt>>,
 }
 
 impl WorkStream {
@@ -114,7 +119,7 @@ impl WorkStream {
                 held: decode::receipts(&start.held_receipts)?,
             }),
         };
-        let queue = options.queue.clone();
+        let (queue, lock) = (options.queue.clone(), options.lock);
         let mut worker = self.service.open_stream(&self.caller, options, old).await?;
         let session = worker.session().0;
         self.send(Event::Started(v1::WorkStarted { session }), ()).await;
@@ -140,7 +145,12 @@ impl WorkStream {
                     );
                 }
                 if let Some(part) = request.acknowledge {
-                    answers.push(self.acknowledge(&queue, part, self.cost.take()));
+                    answers.push(self.acknowledge(&queue, part, self.cost.take()).left_future());
+                }
+                let due = (request.received)
+                    .map_or_default(|count| self.under_way.lock().received(count, Instant::now()));
+                if !due.is_empty() {
+                    answers.push(self.renew(due, lock).right_future());
                 }
                 if request.close.is_some() {
                     return Ok(request.close);
@@ -175,6 +185,13 @@ impl WorkStream {
         self.send(Event::Acknowledged(answer), charge).await;
     }
 
+    /// The worker learns of a failure from its own renewal, once it has the message.
+    async fn renew(&self, receipts: Vec<Receipt>, lock: Option<Duration>) {
+        let renewal = |receipt| (receipt, Outcome::Renew { lock });
+        let all: Vec<_> = receipts.into_iter().map(renewal).collect();
+        self.service.acknowledge_all(&self.caller, &all).await;
+    }
+
     /// Sends messages until an error ends the stream.
     async fn deliver(&self, worker: &mut Worker) -> Result<Infallible, Refusal> {
         let (mut credit, unsent) = (self.credit.subscribe(), Arc::new(Semaphore::new(MAX_UNSENT.1)));
@@ -199,6 +216,10 @@ impl WorkStream {
             let hindrance = match worker.next(demand).await {
                 Ok(delivery) => {
                     failing_since = None;
+                    let receipts = delivery.messages.iter().map(|message| message.receipt);
+                    self.under_way
+                        .lock()
+                        .sent(receipts, delivery.locked_until, Instant::now());
                     let messages =
                         encode::messages(delivery.messages, &delivery.image, delivery.locked_until);
                     let is_idle = messages.is_empty() && delivery.hindrance.is_none();

@@ -111,8 +111,8 @@ impl ProducerBuilder {
         self
     }
 
-    /// Sets how long a broker may take to respond; 30 s by default. After that the connection
-    /// counts as lost, and its in-flight batches are resent.
+    /// Sets how long a broker may take to respond; 30 s by default. Every 16 KiB in flight add a
+    /// second. After that the connection counts as lost, and its in-flight batches are resent.
     #[must_use]
     pub fn request_timeout(mut self, timeout: Duration) -> Self {
         self.settings.request_timeout = crate::duration::bounded(timeout);

@@ -15,6 +15,7 @@ use crate::admin::retry::Retry;
 use crate::client::Inner;
 use crate::error::{Error, Result};
 use crate::leaders::missing_leader;
+use crate::pace::travel_time;
 use crate::record::Record;
 use crate::wire::produce::{ConditionalRequest, init_producer, produce_at};
 
@@ -51,9 +52,10 @@ impl Writers {
     ) -> Result<()> {
         let (mut tries, mut is_in_doubt) = (Retry::within(timeout), false);
         let mut writer = self.0.lock().pop();
+        let allowed = ATTEMPT_TIMEOUT + travel_time(append.records.iter().map(Record::size_bytes).sum());
         let result = loop {
             let was_used = writer.as_ref().is_some_and(|writer| !writer.next.is_empty());
-            let within = tries.left().min(ATTEMPT_TIMEOUT);
+            let within = tries.left().min(allowed);
             let Err(error) = append.attempt(client, &mut writer, within).await else {
                 break Ok(());
             };

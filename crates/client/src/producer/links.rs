@@ -6,9 +6,6 @@
 //! accepted the stream. So if a broker cannot be reached, the producer knows that no batch was
 //! written there.
 //!
-//! After a timeout, a stream has one batch in flight, and more as responses come quickly. Otherwise
-//! the same requests would time out on a slow link again and again.
-//!
 //! While a stream is *late*, the client looks for new leaders, and the batches of partitions that
 //! have one count as lost. A former leader that responds in time reports their outcomes itself,
 //! which spares a producer without idempotence the duplicates.
@@ -31,6 +28,7 @@ use crate::client::Client;
 use crate::connection::Channel;
 use crate::error::{Error, ErrorKind};
 use crate::metadata::{LATE, leader_replaced};
+use crate::pace::travel_time;
 use crate::wire::RefusalWithHint;
 use crate::wire::produce::{BatchToProduce, ProduceRequest, ProduceResponse, open};
 
@@ -77,8 +75,6 @@ struct Link {
     waiting: BTreeSet<u64>,
     outgoing: Vec<OutgoingBatch>,
     outgoing_bytes: usize,
-    /// No batch is added once this many bytes are in flight. It is set by a timeout.
-    window_bytes: Option<usize>,
     turns: Turns,
 }
 
@@ -291,7 +287,7 @@ impl Links {
             }
             LinkEventKind::Answered(answer) => {
                 (link.failures, link.answered_at) = (0, now);
-                link.answered(answer, now, &mut updates);
+                link.answered(answer, &mut updates);
             }
             LinkEventKind::Ended(error) => link.end(&error.context(&event.address), now, &mut updates),
         }
@@ -307,7 +303,6 @@ impl Links {
                     "broker {address} did not respond within the request_timeout of {:?}",
                     self.request_timeout
                 );
-                link.window_bytes = Some(1);
                 link.end(&Error::new(ErrorKind::TimedOut, message), now, &mut updates);
             }
         }
@@ -407,7 +402,6 @@ impl Link {
             waiting: BTreeSet::new(),
             outgoing: Vec::new(),
             outgoing_bytes: 0,
-            window_bytes: None,
             turns: Turns::default(),
         }
     }
@@ -419,10 +413,7 @@ impl Link {
     }
 
     fn takes_request(&self) -> bool {
-        let sent = self.unanswered.values().map(|request| request.size_bytes);
-        let is_full = |window| self.outgoing_bytes + sent.sum::<usize>() >= window;
         matches!(&self.state, State::Open(requests) if requests.capacity() > 0)
-            && !self.window_bytes.is_some_and(is_full)
     }
 
     fn late_at(&self) -> Option<Duration> {
@@ -445,7 +436,8 @@ impl Link {
         let size_bytes = std::mem::take(&mut self.outgoing_bytes);
         let volume = self.turns.end_request();
         let batches = outgoing.iter().map(|one| Some((one.queue, one.batch))).collect();
-        let deadline = now + request_timeout;
+        let bytes_ahead: usize = self.unanswered.values().map(|request| request.size_bytes).sum();
+        let deadline = now + request_timeout + travel_time(bytes_ahead + size_bytes);
         self.unanswered.insert(
             correlation_id,
             PendingRequest {
@@ -472,15 +464,11 @@ impl Link {
         }
     }
 
-    fn answered(&mut self, answer: ProduceResponse, now: Duration, updates: &mut LinkUpdates) {
+    fn answered(&mut self, answer: ProduceResponse, updates: &mut LinkUpdates) {
         let Some(sent) = self.unanswered.remove(&answer.correlation_id) else {
             return;
         };
         self.turns.remove(sent.volume);
-        if now.saturating_sub(sent.sent_at) < sent.deadline.saturating_sub(sent.sent_at) / 4 {
-            let wider = self.window_bytes.map(|window| window + sent.size_bytes);
-            self.window_bytes = wider.filter(|window| *window < REQUEST_BYTES);
-        }
         let mut outcomes = answer.outcomes.into_iter();
         for entry in sent.batches {
             let outcome = match outcomes.next() {

@@ -22,6 +22,7 @@ use crate::backoff;
 use crate::client::Client;
 use crate::error::{Error, ErrorKind, Result};
 use crate::leaders::missing_leader;
+use crate::pace::travel_time;
 use crate::record::{OnceMetadata, Record, RecordMetadata};
 use crate::wire::produce::{OnceRequest, produce_once};
 
@@ -182,15 +183,14 @@ impl OnceSender {
         };
         let (channel, now) = (client.connections.to(address)?, Instant::now());
         self.in_flight = Some((records.len(), now));
+        let allowed =
+            self.settings.request_timeout + travel_time(records.iter().map(Record::size_bytes).sum());
         let request = OnceRequest {
             partition: partition.clone(),
             topic_id: id,
             leader_epoch,
             acks: self.settings.acks,
-            timeout: self
-                .settings
-                .request_timeout
-                .min(deadline.saturating_duration_since(now)),
+            timeout: allowed.min(deadline.saturating_duration_since(now)),
             records,
         };
         let partitions = [(partition.clone(), id)];

@@ -8,6 +8,7 @@
 
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use tidelog_types::HindranceKind;
@@ -51,6 +52,8 @@ pub(super) struct Stream {
     began: Instant,
     requests: mpsc::Sender<WorkRequest>,
     events: WorkEvents,
+    /// Set whenever a part of an event arrives.
+    incomplete_bytes: Arc<AtomicUsize>,
     close_sent: Option<Instant>,
 }
 
@@ -78,7 +81,8 @@ impl Driver {
             resume: (self.session)
                 .map(|session| (session, self.attempts, self.shared.ledger.lock().receipts())),
         };
-        let channel = self.client.inner.any_channel()?;
+        let mut channel = self.client.inner.any_channel()?;
+        let incomplete_bytes = Arc::clone(channel.incomplete_bytes.insert(Arc::default()));
         let (requests, later) = mpsc::channel(MAX_UNSENT);
         let (address, began) = (channel.address(), Instant::now());
         let opening = |channel| async move {
@@ -100,6 +104,7 @@ impl Driver {
             began,
             requests,
             events,
+            incomplete_bytes,
             close_sent: None,
         })
     }
@@ -181,8 +186,15 @@ impl Driver {
         );
         let mut sickness = pin!(metadata.until_sick(&address, stream.began));
         let mut active_at = Instant::now();
+        let mut next_pulse = active_at + PULSE;
         loop {
             let now = Instant::now();
+            if next_pulse <= now {
+                next_pulse = now + PULSE;
+                if stream.incomplete_bytes.swap(0, Ordering::Relaxed) > 0 {
+                    shared.ledger.lock().still_receiving(now);
+                }
+            }
             self.sweep(now);
             let is_full = self.send(&mut stream, now);
             let (next_sweep, stalled_since) = {
@@ -202,7 +214,7 @@ impl Driver {
             let wake = next_sweep
                 .into_iter()
                 .chain([look_at])
-                .fold(give_up.min(now + PULSE), Instant::min);
+                .fold(give_up.min(next_pulse), Instant::min);
             if wake < timer.deadline() || timer.deadline() <= now {
                 timer.as_mut().reset(wake);
             }

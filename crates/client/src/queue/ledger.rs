@@ -13,6 +13,8 @@
 //!    So is a message that may have waited in the socket while this process was frozen.
 //! 6. A message may also have waited in the network. So its lock counts from the last request that
 //!    the broker must have had before it sent the message.
+//! 7. While a message is arriving, the broker hears of that each second, and renews the locks of
+//!    those under way. Responses wait behind them, so renewals are repeated without one.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::time::Duration;
@@ -78,6 +80,10 @@ pub(super) struct Ledger {
     pub(super) waiting: usize,
     /// Credit that the present stream has not used.
     credit: usize,
+    /// Number of messages that the present stream has brought.
+    received: u64,
+    /// True if the broker must hear of that number even without another cause.
+    is_report_due: bool,
     pace: Pace,
     /// Mean size of the values that arrived last.
     message_bytes: Option<usize>,
@@ -137,6 +143,8 @@ impl Ledger {
             thawed_at: None,
             waiting: 0,
             credit: 0,
+            received: 0,
+            is_report_due: false,
             pace: Pace::default(),
             message_bytes: None,
             unsent: VecDeque::new(),
@@ -186,9 +194,28 @@ impl Ledger {
         }
     }
 
+    /// Notes that more of an incomplete event has arrived.
+    pub(super) fn still_receiving(&mut self, now: Instant) {
+        self.is_report_due = true;
+        self.stalled_since = self.stalled_since.map(|_| now);
+        let mut earliest = None;
+        for entry in self.entries.values_mut() {
+            if let Some(verdict) = &mut entry.verdict {
+                verdict.deadline = now + self.settings.timeout;
+            } else if entry.due.is_none() && !entry.is_lost {
+                entry.due = Some(now + entry.lock / 3);
+                earliest = earliest.into_iter().chain(entry.due).min();
+            }
+        }
+        if let Some(due) = earliest {
+            self.sweep_by(due);
+        }
+    }
+
     /// Buffers messages, and returns their number. A worker that has stopped ignores them, so that
     /// the end of its stream gives them back.
     pub(super) fn arrived(&mut self, messages: Vec<QueueMessage>, now: Instant) -> usize {
+        self.received += messages.len() as u64;
         if self.stop.is_some() {
             return 0;
         }
@@ -312,10 +339,12 @@ impl Ledger {
             self.earliest_send = Some(now);
         }
         self.credit += credit;
-        (acknowledge.is_some() || credit > 0).then_some(WorkRequest {
+        let is_report_due = std::mem::take(&mut self.is_report_due);
+        (acknowledge.is_some() || credit > 0 || is_report_due).then_some(WorkRequest {
             acknowledge,
             credit: credit as u32,
             close: None,
+            received: Some(self.received),
         })
     }
 
@@ -437,6 +466,7 @@ impl Ledger {
     /// lock, which shows whether a prefetched message went to another worker meanwhile.
     pub(super) fn stream_ended(&mut self, now: Instant) {
         (self.credit, self.stalled_since, self.pace) = (0, None, Pace::default());
+        self.received = 0;
         self.in_flight.clear();
         self.unsent.clear();
         for entry in self.entries.values_mut() {

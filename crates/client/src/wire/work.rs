@@ -31,6 +31,8 @@ pub(crate) struct WorkRequest {
     pub(crate) credit: u32,
     /// Ends the stream. These receipts keep their locks.
     pub(crate) close: Option<Vec<String>>,
+    /// Number of messages that the stream has brought.
+    pub(crate) received: Option<u64>,
 }
 
 pub(crate) enum WorkEvent {
@@ -99,5 +101,6 @@ fn request(request: WorkRequest) -> v1::WorkRequest {
         acknowledge: request.acknowledge.map(acknowledge),
         credit: request.credit,
         close: request.close.map(|held_receipts| v1::WorkClose { held_receipts }),
+        received: request.received,
     }
 }

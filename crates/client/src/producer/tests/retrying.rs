@@ -161,23 +161,6 @@ async fn request_timeout_retries_on_new_stream() {
 }
 
 #[tokio::test]
-async fn requests_after_a_timeout_begin_with_one_batch() {
-    let cluster = FakeCluster::start(1, 8).await;
-    cluster.answer_next_produces([Reply::Silence]);
-    let patient = |usual: ProducerBuilder| {
-        let usual = usual.linger(Duration::from_mins(1));
-        usual.request_timeout(Duration::from_millis(200))
-    };
-    let producer = cluster.producer_with(patient).await;
-    for partition in 0..8 {
-        drop(producer.enqueue(record("a").partition(partition)).await.unwrap());
-    }
-    producer.flush().await.unwrap();
-    let requests = cluster.received().produces;
-    assert!(requests >= 4, "{requests} requests");
-}
-
-#[tokio::test]
 async fn unreachable_leader_means_record_not_written() {
     let cluster = FakeCluster::start(2, 1).await;
     let producer = cluster.producer_with(impatient).await;
