@@ -68,7 +68,7 @@ pub struct SplitPrefixBody<B> {
     messages: MessageScanner,
     /// The remainder of the frame whose prefix was yielded last.
     rest: Option<Bytes>,
-    incomplete_bytes: Option<Arc<AtomicUsize>>,
+    partial_bytes: Option<Arc<AtomicUsize>>,
 }
 
 impl<B> SplitPrefixBody<B> {
@@ -78,15 +78,15 @@ impl<B> SplitPrefixBody<B> {
             body,
             messages: MessageScanner::default(),
             rest: None,
-            incomplete_bytes: None,
+            partial_bytes: None,
         }
     }
 
-    /// After each frame, stores how much of an incomplete message has arrived.
+    /// Adds the size of each frame that leaves a message incomplete.
     #[must_use]
-    pub fn reporting(self, incomplete_bytes: Option<Arc<AtomicUsize>>) -> Self {
+    pub fn counting(self, partial_bytes: Arc<AtomicUsize>) -> Self {
         Self {
-            incomplete_bytes,
+            partial_bytes: Some(partial_bytes),
             ..self
         }
     }
@@ -108,9 +108,10 @@ impl<B: Body<Data = Bytes> + Unpin> Body for SplitPrefixBody<B> {
             && let Some(data) = frame.data_mut()
         {
             let begins_message = self.messages.received == 0;
-            let bytes = self.messages.take(data);
-            if let Some(incomplete_bytes) = &self.incomplete_bytes {
-                incomplete_bytes.store(bytes, Ordering::Relaxed);
+            if self.messages.take(data) > 0
+                && let Some(partial_bytes) = &self.partial_bytes
+            {
+                partial_bytes.fetch_add(data.len(), Ordering::Relaxed);
             }
             if begins_message && data.len() >= LARGE_BYTES {
                 self.rest = Some(data.split_off(HEAD_BYTES));

@@ -13,8 +13,9 @@ use thiserror::Error;
 use tidelog_broker_net::{Charge, InFlightGuard, Memory, Usage};
 use tidelog_kafka::ProtocolError;
 use tidelog_kafka::request::{HEAD_BYTES, frame_bytes};
+use tidelog_types::limits::travel_time;
 use tokio::io::{AsyncRead, AsyncReadExt, BufReader};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout_at};
 
 /// Read buffer size of a connection, in bytes. Most requests are shorter.
 const READ_AHEAD: usize = 2048;
@@ -54,7 +55,7 @@ pub(crate) struct Frames<R> {
 }
 
 impl<R: AsyncRead + Unpin> Frames<R> {
-    /// `frame_timeout` limits the wait for the rest of a partially received frame.
+    /// In each `frame_timeout`, a partially received frame must keep up with the slowest link.
     pub(crate) fn new(io: R, usage: Arc<Usage>, frame_timeout: Duration) -> Self {
         Self {
             io: BufReader::with_capacity(READ_AHEAD, io),
@@ -71,44 +72,27 @@ impl<R: AsyncRead + Unpin> Frames<R> {
         if received == 0 {
             return Ok(None);
         }
-        let frame_timeout = self.frame_timeout;
-        let rest = self.rest(head, received, is_stranger);
-        timeout(frame_timeout, rest)
-            .await
-            .map_err(|_| ReadError::TimedOut)?
-            .map(Some)
+        let deadline = Instant::now() + self.frame_timeout;
+        within(deadline, self.io.read_exact(&mut head[received..])).await?;
+        let length = frame_bytes(head)?;
+        let length = if is_stranger { small(length)? } else { length };
+        self.body(length, &head[LENGTH_BYTES..], deadline).await.map(Some)
     }
 
     /// Reads a SASL token that has a length prefix but no request header.
     pub(crate) async fn bare_token(&mut self) -> Result<Frame, ReadError> {
-        let frame_timeout = self.frame_timeout;
-        let reading = async {
-            let length = small(self.io.read_u32().await? as usize)?;
-            self.body(length, &[]).await
-        };
-        timeout(frame_timeout, reading)
-            .await
-            .map_err(|_| ReadError::TimedOut)?
-    }
-
-    async fn rest(
-        &mut self,
-        mut head: [u8; HEAD_BYTES],
-        received: usize,
-        is_stranger: bool,
-    ) -> Result<Frame, ReadError> {
-        self.io.read_exact(&mut head[received..]).await?;
-        let length = frame_bytes(head)?;
-        let length = if is_stranger { small(length)? } else { length };
-        self.body(length, &head[LENGTH_BYTES..]).await
+        let deadline = Instant::now() + self.frame_timeout;
+        let length = small(within(deadline, self.io.read_u32()).await? as usize)?;
+        self.body(length, &[], deadline).await
     }
 
     /// Reads a frame of `length` bytes, of which `start` has been read.
-    async fn body(&mut self, length: usize, start: &[u8]) -> Result<Frame, ReadError> {
+    async fn body(&mut self, length: usize, start: &[u8], mut deadline: Instant) -> Result<Frame, ReadError> {
         let in_flight = self.usage.request();
         let mut frame = Vec::with_capacity(length.min(INITIAL_CAPACITY));
         let mut held = self.usage.charge(Memory::Requests, frame.capacity());
         frame.extend_from_slice(start);
+        let mut judged_bytes = 0;
         while frame.len() < length {
             let missing = length - frame.len();
             if frame.len() == frame.capacity() {
@@ -119,8 +103,11 @@ impl<R: AsyncRead + Unpin> Frames<R> {
                 }
                 frame.reserve_exact(more);
             }
-            if self.io.read_buf(&mut (&mut frame).limit(missing)).await? == 0 {
+            if within(deadline, self.io.read_buf(&mut (&mut frame).limit(missing))).await? == 0 {
                 return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
+            }
+            if travel_time(frame.len() - judged_bytes) >= self.frame_timeout {
+                (judged_bytes, deadline) = (frame.len(), Instant::now() + self.frame_timeout);
             }
         }
         Ok(Frame {
@@ -129,6 +116,12 @@ impl<R: AsyncRead + Unpin> Frames<R> {
             in_flight,
         })
     }
+}
+
+async fn within<T>(deadline: Instant, read: impl Future<Output = io::Result<T>>) -> Result<T, ReadError> {
+    Ok(timeout_at(deadline, read)
+        .await
+        .map_err(|_| ReadError::TimedOut)??)
 }
 
 fn small(length: usize) -> Result<usize, ProtocolError> {

@@ -4,7 +4,7 @@
 //! holds it in some form. After that, a stream is charged for its incomplete message: a client
 //! could otherwise start thousands of messages on one connection and finish none.
 //!
-//! An incomplete message also times out. Otherwise a client could keep the total near its limit
+//! An incomplete message also times out, unless it keeps up with the slowest link. Otherwise a client could keep the total near its limit
 //! forever, so that legitimate senders of large messages would be disconnected.
 
 use std::pin::Pin;
@@ -17,6 +17,7 @@ use bytes::Bytes;
 use hyper::body::{Body, Frame, SizeHint};
 use parking_lot::Mutex;
 use tidelog_proto::framing::MessageScanner;
+use tidelog_types::limits::travel_time;
 use tokio::time::{Instant, Sleep};
 use tonic::Status;
 
@@ -32,11 +33,11 @@ pub(super) struct MeteredBody<B> {
     /// The call's charge, until its response begins.
     call: Weak<Mutex<Charge>>,
     message: Charge,
-    /// Time allowed for the rest of a message.
+    /// Time after which the progress of a message is judged.
     timeout: Duration,
-    /// Position of the incomplete message in the stream, and the deadline by which the message must
-    /// be complete.
-    deadline: Option<(u64, Pin<Box<Sleep>>)>,
+    /// Position of the incomplete message in the stream, its bytes when its time began, and the end
+    /// of that time.
+    deadline: Option<(u64, usize, Pin<Box<Sleep>>)>,
 }
 
 impl<B> MeteredBody<B> {
@@ -58,19 +59,19 @@ impl<B> MeteredBody<B> {
     /// Becomes ready with an error when the incomplete message times out.
     fn poll_late(&mut self, context: &mut Context<'_>) -> Poll<Status> {
         let (number, until) = (self.messages.complete(), Instant::now() + self.timeout);
-        let (of, deadline) = self
-            .deadline
-            .get_or_insert_with(|| (number, Box::pin(tokio::time::sleep_until(until))));
-        if *of != number {
-            *of = number;
+        let begin = || (number, self.unfinished, Box::pin(tokio::time::sleep_until(until)));
+        let (of, before, deadline) = self.deadline.get_or_insert_with(begin);
+        let keeps_up = || travel_time(self.unfinished - *before) >= self.timeout;
+        if *of != number || (deadline.as_mut().poll(context).is_ready() && keeps_up()) {
+            (*of, *before) = (number, self.unfinished);
             deadline.as_mut().reset(until);
         }
         ready!(deadline.as_mut().poll(context));
         Poll::Ready(Status::deadline_exceeded(format!(
-            "the request timed out after {} s: the broker had received only {} bytes of it; send smaller \
-             batches, or use a faster network",
-            self.timeout.as_secs_f32(),
-            self.unfinished
+            "the request timed out: the broker had received only {} bytes of it, and too few in the last {} s; \
+             send smaller batches, or use a faster network",
+            self.unfinished,
+            self.timeout.as_secs_f32()
         )))
     }
 

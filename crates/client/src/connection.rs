@@ -31,6 +31,7 @@ use tower_service::Service;
 
 use crate::connector::{self, Connector, Credentials, SecurityFailure, Watcher};
 use crate::error::{Error, ErrorKind, Result};
+use crate::pace::Backlog;
 use crate::reachability::{Notice, Reachability};
 use crate::tokens::{Token, Tokens};
 
@@ -58,6 +59,9 @@ pub(crate) enum Lane {
     /// The streams and commits of group members. On a slow link, a lease would end while its
     /// renewal waits behind megabytes of records.
     Sessions,
+    /// Produced records. Calls that waited behind them would time out, and a broker ends a
+    /// connection on which many calls arrive that are given up already.
+    Records,
 }
 
 /// The connections of one client.
@@ -70,7 +74,7 @@ pub(crate) struct Connections {
     credentials: Credentials,
     cluster: Arc<OnceLock<ClusterId>>,
     /// The channels of each lane, by address.
-    channels: Mutex<[HashMap<String, Channel>; 2]>,
+    channels: Mutex<[HashMap<String, Channel>; 3]>,
     reachability: Arc<Mutex<Reachability>>,
 }
 
@@ -83,8 +87,8 @@ pub(crate) struct Channel {
     security_failure: SecurityFailure,
     cluster: Arc<OnceLock<ClusterId>>,
     reachability: Arc<Mutex<Reachability>>,
-    /// Shows how much of a response has arrived.
-    pub(crate) incomplete_bytes: Option<Arc<AtomicUsize>>,
+    /// Counts the bytes that arrived as parts of larger responses.
+    partial_bytes: Arc<AtomicUsize>,
 }
 
 /// Error for a call that got no response from a broker.
@@ -161,7 +165,7 @@ impl Connections {
         let (endpoint, security_failure) = (self.endpoint(address)?, SecurityFailure::default());
         let _entered = self.runtime.enter();
         let patience = match lane {
-            Lane::Calls => (KEEP_ALIVE, KEEP_ALIVE),
+            Lane::Calls | Lane::Records => (KEEP_ALIVE, KEEP_ALIVE),
             Lane::Sessions => (KEEP_ALIVE, SESSION_PING_TIMEOUT),
         };
         let inner = match &self.credentials {
@@ -182,7 +186,7 @@ impl Connections {
             security_failure,
             cluster: Arc::clone(&self.cluster),
             reachability: Arc::clone(&self.reachability),
-            incomplete_bytes: None,
+            partial_bytes: Arc::default(),
         };
         channels.insert(address.to_owned(), channel.clone());
         Ok(channel)
@@ -241,6 +245,10 @@ impl Channel {
     pub(crate) fn address(&self) -> Arc<str> {
         Arc::clone(&self.address)
     }
+
+    pub(crate) fn backlog(&self) -> Backlog {
+        Backlog::new(Arc::clone(&self.partial_bytes), Instant::now())
+    }
 }
 
 impl<B> Service<http::Request<B>> for Channel
@@ -295,7 +303,7 @@ where
         let calling = self.inner.call(request);
         let address = Arc::clone(&self.address);
         let reachability = Arc::clone(&self.reachability);
-        let incomplete_bytes = self.incomplete_bytes.clone();
+        let partial_bytes = Arc::clone(&self.partial_bytes);
         Box::pin(async move {
             let outcome = calling.await;
             let now = Instant::now();
@@ -309,7 +317,7 @@ where
                     if let Some((tokens, token)) = renewed {
                         judge_token(&tokens, &token, response.headers_mut());
                     }
-                    Ok(response.map(|body| SplitPrefixBody::new(body).reporting(incomplete_bytes)))
+                    Ok(response.map(|body| SplitPrefixBody::new(body).counting(partial_bytes)))
                 }
                 Err(cause) => {
                     let unanswered = NoResponse {

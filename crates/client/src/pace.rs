@@ -3,18 +3,43 @@
 //! A response is of no use before its last byte has arrived, and other calls wait behind it. So a
 //! stream starts with small requests, and then asks for about what arrives within [`TARGET`].
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
+
+use tokio::time::Instant;
 
 const TARGET: Duration = Duration::from_secs(2);
 /// Smallest limit. A broker returns a whole batch even if that is larger.
 const MIN_BYTES: u32 = 256 * 1024;
-/// Speed of the slowest link that a produce waits for, in bytes a second.
-const SLOWEST_LINK: u32 = 16 * 1024;
+/// From this speed on, a connection's whole window arrives within seconds. In bytes a second.
+const FAST_LINK: f64 = 4e6;
 
-/// Returns the time that a request's timeout gets for the journey of these bytes. The sender cannot
-/// see their progress, and a dead connection ends by itself.
-pub(crate) fn travel_time(bytes: usize) -> Duration {
-    Duration::from_secs(bytes as u64) / SLOWEST_LINK
+/// Shows whether responses may be waiting on a slow link. A stream's own may lie behind those of
+/// another, so it looks at the whole connection.
+#[derive(Debug)]
+pub(crate) struct Backlog {
+    partial_bytes: Arc<AtomicUsize>,
+    seen: (usize, Instant),
+}
+
+impl Backlog {
+    pub(crate) fn new(partial_bytes: Arc<AtomicUsize>, now: Instant) -> Self {
+        let seen = (partial_bytes.load(Ordering::Relaxed), now);
+        Self { partial_bytes, seen }
+    }
+
+    /// Forgets what has arrived so far.
+    pub(crate) fn restart(&mut self, now: Instant) {
+        self.seen = (self.partial_bytes.load(Ordering::Relaxed), now);
+    }
+
+    /// True if parts of large responses have arrived since the last call, but slowly.
+    pub(crate) fn is_crawling(&mut self, now: Instant) -> bool {
+        let total = self.partial_bytes.load(Ordering::Relaxed);
+        let (before, since) = std::mem::replace(&mut self.seen, (total, now));
+        total != before && (total.wrapping_sub(before) as f64) < FAST_LINK * (now - since).as_secs_f64()
+    }
 }
 
 /// The limit on the responses of one stream.
@@ -51,6 +76,17 @@ impl Pace {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_busy_and_slow_link_crawls() {
+        let (bytes, mut now) = (Arc::new(AtomicUsize::new(7)), Instant::now());
+        let mut backlog = Backlog::new(Arc::clone(&bytes), now);
+        for (more, is_crawling) in [(0, false), (125_000, true), (50_000_000, false), (1, true)] {
+            bytes.fetch_add(more, Ordering::Relaxed);
+            now += Duration::from_secs(1);
+            assert_eq!(backlog.is_crawling(now), is_crawling, "{more}");
+        }
+    }
 
     #[test]
     fn limit_follows_the_link_and_ignores_waits_for_records() {

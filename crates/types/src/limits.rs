@@ -10,6 +10,14 @@ pub const MAX_GRPC_MESSAGE_BYTES: usize = 64 * 1024 * 1024;
 /// Time allowed for a call between brokers that may carry the largest batch, which needs over two
 /// minutes at 1 Mbit/s. A connection whose peer is silent ends much sooner.
 pub const TRANSFER_TIMEOUT: Duration = Duration::from_mins(3);
+/// Speed of the slowest link on which a large request still arrives, in bytes a second.
+const SLOWEST_LINK: u32 = 16 * 1024;
+
+/// Returns the time that these bytes may take on their way, beyond a request's timeout.
+pub fn travel_time(bytes: usize) -> Duration {
+    Duration::from_secs(bytes as u64) / SLOWEST_LINK
+}
+
 /// Maximum number of partitions in a topic.
 pub const MAX_PARTITIONS_PER_TOPIC: u32 = 10_000;
 /// Maximum number of partitions in a cluster without logins, and about that of one user.

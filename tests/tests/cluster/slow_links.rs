@@ -112,11 +112,12 @@ async fn record_outlasts_a_timeout_and_a_lock_on_its_way() -> Result<()> {
         let value: Vec<u8> = rand::random_iter().take(DATA_BYTES / 3).collect();
         producer.send(Record::to("far").value(value)).await?;
     }
-    let worker = client.queue("far").lock(limit).prefetch(2).build().await?;
-    for _ in 0..2 {
+    // The two share a connection, so one's message waits behind the other's.
+    let work = async || {
+        let worker = client.queue("far").lock(limit).prefetch(0).build().await?;
         let message = tokio::time::timeout(TIMEOUT, worker.recv()).await??;
         assert_eq!(message.delivery(), 1);
-        message.accept().await?;
-    }
-    Ok(())
+        anyhow::Ok(message.accept().await?)
+    };
+    tokio::try_join!(work(), work()).map(drop)
 }

@@ -1,8 +1,6 @@
 //! A fetch stream to one broker, run by its own task.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::sync::mpsc;
@@ -91,12 +89,12 @@ struct OpenFetch {
 
 async fn run(
     stream: u64,
-    mut channel: Channel,
+    channel: Channel,
     mut receiver: mpsc::UnboundedReceiver<FetchRequest>,
     events: &mpsc::Sender<StreamEvent>,
 ) -> Result<()> {
     let (to_broker, requests) = mpsc::channel(MAX_UNSENT);
-    let incomplete_bytes = Arc::clone(channel.incomplete_bytes.insert(Arc::default()));
+    let mut backlog = channel.backlog();
     let opening = fetch_stream(channel, requests);
     let silent = || {
         let message = format!("the broker did not respond to a fetch within {RESPONSE_TIMEOUT:?}");
@@ -125,6 +123,7 @@ async fn run(
                 let is_slow = open.remove(&answer.id).is_some_and(|fetch| {
                     pace.note(answer.batch_bytes(), fetch.sent_at.elapsed(), fetch.max_wait)
                 });
+                backlog.restart(Instant::now());
                 if is_slow {
                     extend(&mut open);
                 }
@@ -133,7 +132,7 @@ async fn run(
                 }
             }
             () = sleep_until(deadline) => {
-                if incomplete_bytes.swap(0, Ordering::Relaxed) == 0 {
+                if !backlog.is_crawling(Instant::now()) {
                     return Err(silent());
                 }
                 extend(&mut open);

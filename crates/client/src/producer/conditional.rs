@@ -9,13 +9,14 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tidelog_producer::{Identity, is_indeterminate};
+use tidelog_types::limits::travel_time;
 use tidelog_types::{ErrorCode, ProducerStamp, Sequence, TopicId, TopicPartition};
 
 use crate::admin::retry::Retry;
 use crate::client::Inner;
+use crate::connection::Lane;
 use crate::error::{Error, Result};
 use crate::leaders::missing_leader;
-use crate::pace::travel_time;
 use crate::record::Record;
 use crate::wire::produce::{ConditionalRequest, init_producer, produce_at};
 
@@ -112,7 +113,7 @@ impl ConditionalAppend {
             timeout,
             records: self.records.clone(),
         };
-        let call = produce_at(client.connections.to(address)?, request);
+        let call = produce_at(client.connections.in_lane(Lane::Records, address)?, request);
         let result = client
             .metadata
             .unless_moved(address, &[(partition.clone(), id)], call)

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use tidelog_producer::BatchId;
 use tidelog_types::TransactionalId;
-use tidelog_types::limits::MAX_PARTITIONS_PER_REQUEST;
+use tidelog_types::limits::{MAX_PARTITIONS_PER_REQUEST, travel_time};
 use tokio::sync::{Notify, mpsc};
 use tokio::task::AbortHandle;
 
@@ -25,10 +25,9 @@ use super::turns::{Turns, Volume};
 use crate::acks::Acks;
 use crate::backoff;
 use crate::client::Client;
-use crate::connection::Channel;
+use crate::connection::{Channel, Lane};
 use crate::error::{Error, ErrorKind};
 use crate::metadata::{LATE, leader_replaced};
-use crate::pace::travel_time;
 use crate::wire::RefusalWithHint;
 use crate::wire::produce::{BatchToProduce, ProduceRequest, ProduceResponse, open};
 
@@ -367,7 +366,7 @@ impl Links {
             .entry(address.to_owned())
             .or_insert_with(Link::new);
         link.serial = serial;
-        link.state = match self.client.inner.connections.to(address) {
+        link.state = match self.client.inner.connections.in_lane(Lane::Records, address) {
             Ok(channel) => {
                 let sent = Arc::clone(&self.sent);
                 let stream = Stream {

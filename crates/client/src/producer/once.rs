@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use tidelog_producer::is_indeterminate;
 use tidelog_types::limits::MAX_IDS_PER_BATCH;
+use tidelog_types::limits::travel_time;
 use tidelog_types::{ErrorCode, RecordOffset, TopicId, TopicName, TopicPartition};
 use tokio::time::{Instant, sleep_until};
 
@@ -20,9 +21,9 @@ use super::stall::WARN_AFTER;
 use super::topics::queue::closed;
 use crate::backoff;
 use crate::client::Client;
+use crate::connection::Lane;
 use crate::error::{Error, ErrorKind, Result};
 use crate::leaders::missing_leader;
-use crate::pace::travel_time;
 use crate::record::{OnceMetadata, Record, RecordMetadata};
 use crate::wire::produce::{OnceRequest, produce_once};
 
@@ -181,7 +182,10 @@ impl OnceSender {
             client.metadata.request_refresh();
             return Err(missing_leader(&snapshot, partition, Some(id)));
         };
-        let (channel, now) = (client.connections.to(address)?, Instant::now());
+        let (channel, now) = (
+            client.connections.in_lane(Lane::Records, address)?,
+            Instant::now(),
+        );
         self.in_flight = Some((records.len(), now));
         let allowed =
             self.settings.request_timeout + travel_time(records.iter().map(Record::size_bytes).sum());

@@ -8,7 +8,6 @@
 
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use tidelog_types::HindranceKind;
@@ -20,6 +19,7 @@ use super::shared::Shared;
 use crate::admin::retry::LagAllowance;
 use crate::client::Client;
 use crate::error::{Error, ErrorKind, Result};
+use crate::pace::Backlog;
 use crate::queue_types::Hindrance;
 use crate::wire::work::{self, WorkEvent, WorkEvents, WorkRequest, WorkStart};
 
@@ -52,8 +52,7 @@ pub(super) struct Stream {
     began: Instant,
     requests: mpsc::Sender<WorkRequest>,
     events: WorkEvents,
-    /// Set whenever a part of an event arrives.
-    incomplete_bytes: Arc<AtomicUsize>,
+    backlog: Backlog,
     close_sent: Option<Instant>,
 }
 
@@ -81,8 +80,8 @@ impl Driver {
             resume: (self.session)
                 .map(|session| (session, self.attempts, self.shared.ledger.lock().receipts())),
         };
-        let mut channel = self.client.inner.any_channel()?;
-        let incomplete_bytes = Arc::clone(channel.incomplete_bytes.insert(Arc::default()));
+        let channel = self.client.inner.any_channel()?;
+        let backlog = channel.backlog();
         let (requests, later) = mpsc::channel(MAX_UNSENT);
         let (address, began) = (channel.address(), Instant::now());
         let opening = |channel| async move {
@@ -104,7 +103,7 @@ impl Driver {
             began,
             requests,
             events,
-            incomplete_bytes,
+            backlog,
             close_sent: None,
         })
     }
@@ -191,7 +190,7 @@ impl Driver {
             let now = Instant::now();
             if next_pulse <= now {
                 next_pulse = now + PULSE;
-                if stream.incomplete_bytes.swap(0, Ordering::Relaxed) > 0 {
+                if stream.backlog.is_crawling(now) {
                     shared.ledger.lock().still_receiving(now);
                 }
             }

@@ -163,6 +163,53 @@ async fn incomplete_message_fails_but_connection_survives() {
     server.shutdown().await;
 }
 
+/// Returns `head`, and then a mebibyte of zeros in pieces, over four times [`SOON`].
+fn slowly(head: Vec<u8>) -> impl futures::Stream<Item = Bytes> {
+    let piece = async |_| {
+        tokio::time::sleep(SOON / 16).await;
+        Bytes::from_static(&[0; 1 << 14])
+    };
+    stream::iter([head.into()]).chain(stream::iter(0..64).then(piece))
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn message_that_keeps_arriving_outlives_its_timeout() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = start_with_short_timeouts(dir.path()).await;
+    let mut channel = connect(&server).await;
+    // The message has only the unknown field 15.
+    let head = vec![0, 0, 0x10, 0, 4, 0x7a, 0x80, 0x80, 0x40];
+    let body = axum::body::Body::from_stream(slowly(head).map(Ok::<_, Infallible>));
+    let request = http::Request::post("/tidelog.v1.Log/Produce")
+        .header("content-type", "application/grpc")
+        .body(tonic::body::Body::new(body))
+        .unwrap();
+    std::future::poll_fn(|context| channel.poll_ready(context))
+        .await
+        .unwrap();
+    let status = Status::from_header_map(channel.call(request).await.unwrap().headers());
+    assert_ne!(status.map(|status| status.code()), Some(Code::DeadlineExceeded));
+
+    // Kafka's Produce 3, with acks=1 and one batch for the topic t.
+    let fields: [&[u8]; 5] = [
+        &[0, 0, 0, 3, 0, 0, 0, 7, 0, 0],
+        &[0xff, 0xff, 0, 1, 0, 0, 1, 0],
+        &[0, 0, 0, 1, 0, 1, b't'],
+        &[0, 0, 0, 1, 0, 0, 0, 0],
+        &[0, 0x10, 0, 0],
+    ];
+    let length = (fields.concat().len() as u32 + (1 << 20)).to_be_bytes();
+    let mut pieces = std::pin::pin!(slowly([&length, &fields.concat()[..]].concat()));
+    let mut io = TcpStream::connect(&server.addresses().kafka["kafka"])
+        .await
+        .unwrap();
+    while let Some(piece) = pieces.next().await {
+        io.write_all(&piece).await.unwrap();
+    }
+    assert_eq!(io.read_u64().await.unwrap() as u32, 7, "the correlation id");
+    server.shutdown().await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stream_outlives_every_deadline() {
     let dir = tempfile::tempdir().unwrap();
