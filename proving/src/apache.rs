@@ -13,6 +13,8 @@ use tidelog_tests::kafka::java::{ClassPath, QUICK};
 use tidelog_tests::ports::{self, ReservedPort};
 use tidelog_tests::{launcher, wait};
 
+use crate::quorum_links::QuorumLinks;
+
 /// Time allowed for a node to become ready, even on a busy machine.
 const READY: Duration = Duration::from_mins(3);
 /// Any 16 bytes in Base64.
@@ -22,6 +24,7 @@ const CLUSTER_ID: &str = "dGlkZWxvZy1jb21wYXJlZA";
 /// removes their data.
 pub struct ApacheKafka {
     nodes: Vec<Node>,
+    links: QuorumLinks,
     folder: TempDir,
 }
 
@@ -37,12 +40,15 @@ pub struct Options<'a> {
     /// Options of each node's JVM. The default, [`QUICK`], is unfit for measurements.
     pub jvm: &'a [&'a str],
     pub launcher: Option<&'a Path>,
+    /// True if the nodes reach their controllers through proxies, for [`ApacheKafka::cut_off`].
+    pub can_cut: bool,
 }
 
 struct Node {
     id: u32,
     client: ReservedPort,
     controller: ReservedPort,
+    proxy: Option<ReservedPort>,
     log: PathBuf,
     child: Option<Child>,
     server: Option<Command>,
@@ -56,6 +62,7 @@ impl Default for Options<'_> {
             listeners: &[],
             jvm: QUICK,
             launcher: None,
+            can_cut: false,
         }
     }
 }
@@ -70,12 +77,19 @@ impl ApacheKafka {
                 id,
                 client: ports::reserve()?,
                 controller: ports::reserve()?,
+                proxy: options.can_cut.then(ports::reserve).transpose()?,
                 log: folder.path().join(format!("node-{id}.log")),
                 child: None,
                 server: None,
             });
         }
-        let mut kafka = Self { nodes, folder };
+        let mut links = QuorumLinks::default();
+        for node in &nodes {
+            if let Some(proxy) = &node.proxy {
+                links.open(node.id, proxy.get(), node.controller.get()).await?;
+            }
+        }
+        let mut kafka = Self { nodes, links, folder };
         let count = kafka.nodes.len();
         for index in 0..count {
             let properties = kafka.configure(&kafka.nodes[index], options)?;
@@ -106,6 +120,13 @@ impl ApacheKafka {
         Ok(())
     }
 
+    /// Cuts a node off from all controllers, and lets any other return.
+    pub fn cut_off(&self, index: Option<usize>) {
+        self.links
+            .cut
+            .send_replace(index.map(|index| self.nodes[index].id));
+    }
+
     /// Starts a killed node again, and waits until it lists all brokers.
     pub async fn restart(&mut self, index: usize) -> Result<()> {
         let (count, node) = (self.nodes.len(), &mut self.nodes[index]);
@@ -132,7 +153,15 @@ impl ApacheKafka {
 
     /// Writes a node's properties file, and returns its path.
     fn configure(&self, node: &Node, options: Options<'_>) -> Result<PathBuf> {
-        let voter = |node: &Node| format!("{}@127.0.0.1:{}", node.id, node.controller.get());
+        let dialled = |node: &Node| node.proxy.as_ref().unwrap_or(&node.controller).get();
+        let voter = |node: &Node| format!("{}@127.0.0.1:{}", node.id, dialled(node));
+        let advertised = node.proxy.as_ref().map_or_default(|proxy| {
+            format!(
+                "advertised.listeners=PLAINTEXT://{},CONTROLLER://127.0.0.1:{}",
+                node.address(),
+                proxy.get()
+            )
+        });
         let data = self.folder.path().join(format!("node-{}", node.id));
         let properties = format!(
             "process.roles=broker,controller\n\
@@ -140,6 +169,7 @@ impl ApacheKafka {
              controller.quorum.voters={voters}\n\
              controller.listener.names=CONTROLLER\n\
              listeners=PLAINTEXT://{address},CONTROLLER://127.0.0.1:{controller}{listeners}\n\
+             {advertised}\n\
              log.dirs={data}\n\
              offsets.topic.replication.factor={replicas}\n\
              transaction.state.log.replication.factor={replicas}\n\

@@ -10,6 +10,7 @@
 pub mod apache;
 pub mod crowd;
 pub mod others;
+mod quorum_links;
 pub mod states;
 pub mod suites;
 pub mod torture;

@@ -1797,6 +1797,9 @@ pub struct MirrorReport {
     /// True if the run copies schemas too.
     #[prost(bool, tag = "8")]
     pub copies_schemas: bool,
+    /// The groups whose offsets followed the source in the last complete round.
+    #[prost(uint32, tag = "9")]
+    pub group_count: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MirrorWatch {
@@ -2700,6 +2703,10 @@ pub struct OffsetToCommit {
     /// partitions that somebody owns.
     #[prost(bytes = "bytes", optional, tag = "6")]
     pub topic_id: ::core::option::Option<::prost::bytes::Bytes>,
+    /// Only for mirrors, from feature level 7. The request is refused with POLICY_VIOLATION if the group has ever had a member, or
+    /// has an offset that is no copy.
+    #[prost(enumeration = "OffsetCopy", tag = "7")]
+    pub copy: i32,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CommitResponse {
@@ -2775,6 +2782,9 @@ pub struct CommittedOffset {
     /// Id of the topic that it was committed for.
     #[prost(bytes = "bytes", tag = "7")]
     pub topic_id: ::prost::bytes::Bytes,
+    /// True if a mirror has copied it.
+    #[prost(bool, tag = "8")]
+    pub is_copy: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListGroupsRequest {
@@ -2863,6 +2873,37 @@ pub struct DeleteGroupRequest {
 pub struct DeleteGroupResponse {
     #[prost(message, optional, tag = "1")]
     pub error: ::core::option::Option<Error>,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum OffsetCopy {
+    /// An ordinary commit.
+    Unspecified = 0,
+    Store = 1,
+    /// The source has no offset for this partition any more.
+    Delete = 2,
+}
+impl OffsetCopy {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "OFFSET_COPY_UNSPECIFIED",
+            Self::Store => "OFFSET_COPY_STORE",
+            Self::Delete => "OFFSET_COPY_DELETE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "OFFSET_COPY_UNSPECIFIED" => Some(Self::Unspecified),
+            "OFFSET_COPY_STORE" => Some(Self::Store),
+            "OFFSET_COPY_DELETE" => Some(Self::Delete),
+            _ => None,
+        }
+    }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ProduceRequest {
@@ -3417,7 +3458,7 @@ pub struct WorkRequest {
     #[prost(message, optional, tag = "4")]
     pub close: ::core::option::Option<WorkClose>,
     /// The number of messages that this stream has brought so far. The broker renews the locks of the later ones, if they are
-    /// due. For slow links, set it in every request, and send one each second while a part of an event has arrived.
+    /// due. For slow links, set it in every request, and send one each second while events are slow to arrive.
     #[prost(uint64, optional, tag = "5")]
     pub received: ::core::option::Option<u64>,
 }

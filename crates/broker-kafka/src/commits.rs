@@ -147,6 +147,7 @@ pub(crate) fn to_commit(
             number => u64::try_from(number).ok().map(Offset),
         },
         is_beginning: partition.committed_offset == EARLIEST,
+        is_copy: false,
         leader_epoch: u32::try_from(partition.committed_leader_epoch)
             .ok()
             .map(LeaderEpoch),
@@ -169,6 +170,7 @@ mod tests {
                 partition: PartitionIndex(number),
                 offset: Some(Offset(1)),
                 is_beginning: false,
+                is_copy: false,
                 leader_epoch: None,
                 metadata: "m".repeat(metadata_bytes),
             };

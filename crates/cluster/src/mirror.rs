@@ -48,4 +48,6 @@ pub struct Report {
     /// The reason why the watched topics cannot be promoted yet.
     pub unsettled: Option<String>,
     pub copies_schemas: bool,
+    /// The groups whose offsets follow the source.
+    pub group_count: u32,
 }

@@ -372,6 +372,8 @@ pub struct OffsetToCommit {
     pub offset: Option<Offset>,
     /// See [`CommittedOffset`](crate::CommittedOffset).
     pub is_beginning: bool,
+    /// True for a mirror's commit. It is refused once a client has taken the group over.
+    pub is_copy: bool,
     /// Leader epoch of the last processed record, if known.
     pub leader_epoch: Option<LeaderEpoch>,
     /// Free-form metadata from the consumer.

@@ -481,10 +481,11 @@ impl Trail {
     }
 }
 
-/// True if a topic's `retention.ms` waits for its groups.
+/// True if a topic's `retention.ms` waits for its groups, or the trims of its mirror do.
 pub fn waits_for_groups(image: &ClusterImage, topic: &TopicImage) -> bool {
     image.feature_level >= level::SEVENTH
         && (topic.configs.has_default_retention()
+            || topic.configs.mirror().is_some()
             || tidelog_cluster::own_topic::has_declared_retention(image, topic))
 }
 

@@ -333,6 +333,8 @@ pub struct CommittedOffset {
     pub committed_ms: i64,
     /// True if no client has committed this offset: a member was seen to begin there.
     pub is_observed: bool,
+    /// True if a mirror has copied this offset from another cluster.
+    pub is_copy: bool,
     /// The time of the first commit of this offset, if it was repeated since.
     pub moved_ms: Option<i64>,
 }

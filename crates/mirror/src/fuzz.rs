@@ -21,7 +21,7 @@ pub fn target(data: &[u8]) {
         batches: Bytes::copy_from_slice(data),
         ..FetchResult::default()
     };
-    let _ = rewrite(fetched, &(1..u64::MAX)).map(|stretch| stretch.digests(u64::MAX));
+    let _ = rewrite(fetched, &(1..u64::MAX), true).map(|stretch| stretch.digests(u64::MAX));
 }
 
 async fn ask(data: &[u8]) {
@@ -37,13 +37,14 @@ async fn ask(data: &[u8]) {
             epoch: 0,
         },
     };
-    let _ = source().metadata().await;
+    let _ = source().metadata(true).await;
     let _ = source().fetch("", &[(place.clone(), 0)], 1).await;
     let _ = source().offsets(&[place], Edge::End).await;
     let _ = source().topic_configs(&["t"]).await;
     let _ = source().broker_configs().await;
     let _ = source().groups().await;
     let _ = source().group_offsets(&Group::default()).await;
+    let _ = source().offsets_by_name("g").await;
     let _ = source().sizes().await;
     let _ = source().acls().await;
     let _ = source().users().await;
@@ -76,10 +77,10 @@ mod tests {
     #[tokio::test]
     async fn response_with_a_false_count_or_more_bytes_is_malformed() {
         let empty = [&[0; 5][..], &[1, 1], &[0; 4], &[1], &[0; 5]].concat();
-        assert!(Source::replaying(&empty).metadata().await.is_ok());
+        assert!(Source::replaying(&empty).metadata(true).await.is_ok());
         let counted = [&[0; 5][..], &[0xff, 0xff, 0xff, 0xff, 7]].concat();
         for wrong in [counted, [&empty[..], &[0]].concat(), empty[1..].to_vec()] {
-            let error = Source::replaying(&wrong).metadata().await.err().unwrap();
+            let error = Source::replaying(&wrong).metadata(true).await.err().unwrap();
             assert!(error.to_string().contains("Metadata is malformed"), "{error}");
         }
     }

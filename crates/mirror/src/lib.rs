@@ -10,6 +10,7 @@
 //! | `progress` | decides each partition's next step; pure |
 //! | `lane` | performs those steps for one source broker |
 //! | `gaps` | counts the offsets that the source has deleted too early |
+//! | `groups` | makes groups follow the source, until they are taken over |
 //! | `topics` | creates topics, and keeps their configs and partitions equal |
 //! | `survey` | reads the source for a round |
 //! | `run` | drives the lanes and the rounds, and reports |
@@ -21,6 +22,7 @@ mod comparison;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzz;
 mod gaps;
+mod groups;
 mod lane;
 mod progress;
 mod promote;

@@ -55,6 +55,10 @@ pub(crate) struct Progress {
     pub(crate) follows_trims: bool,
     /// Also true until that is known.
     pub(crate) is_compacted: bool,
+    /// True if the source counts a compacted last batch in its end, but never returns it.
+    pub(crate) hides_last_batch: bool,
+    /// True once Tidelog has refused some records, so that all later ones are looked into.
+    repairs: bool,
     /// Time for which the source keeps tombstones, if a longer lag must stop the copy.
     pub(crate) max_lag: Option<Duration>,
     trouble: Option<Trouble>,
@@ -115,6 +119,8 @@ impl Progress {
             caught_up,
             follows_trims: true,
             is_compacted: true,
+            hides_last_batch: false,
+            repairs: false,
             max_lag: None,
             trouble: None,
         }
@@ -227,6 +233,11 @@ impl Progress {
 
     /// Takes the end of the copy.
     pub(crate) fn appended(&mut self, note: AppendNote, result: Result<u64>, now: Instant) {
+        let code = result
+            .as_ref()
+            .err()
+            .and_then(|error| error.downcast_ref::<tidelog_client::Error>()?.code());
+        self.repairs |= matches!(code, Some(ErrorCode::InvalidRecord | ErrorCode::CorruptMessage));
         let Some(end) = self.at_target(result, now) else {
             return;
         };
@@ -299,7 +310,13 @@ impl Progress {
             self.enter(Phase::Stop(LATE));
             return Ok(None);
         }
-        let stretch = rewrite(fetched, &(from..self.limit))?;
+        let is_hidden = self.hides_last_batch && had_room && fetched.batches.is_empty() && stable == end;
+        let mut stretch = rewrite(fetched, &(from..self.limit), self.repairs)?;
+        // One empty response would be too little evidence to go on without those offsets.
+        let is_lasting = |own: &Trouble| own.text == no_records(from) && now >= own.since + GRACE / 2;
+        if is_hidden && self.trouble.as_ref().is_some_and(is_lasting) {
+            stretch.fill(end.min(self.end));
+        }
         if stretch.end > from {
             return Ok(Some(stretch));
         } else if from >= self.end {
@@ -311,8 +328,9 @@ impl Progress {
             );
             self.fail(text, TRANSACTION_GRACE, now);
         } else if had_room {
-            let text = format!("the source gives no records from offset {from} on, although it has more");
-            self.fail(text, GRACE, now);
+            self.trouble
+                .take_if(|own| is_hidden && own.text != no_records(from));
+            self.fail(no_records(from), GRACE, now);
         }
         Ok(None)
     }
@@ -324,7 +342,10 @@ impl Progress {
         if comparison.ours.is_none() || comparison.next != from {
             return Ok(());
         }
-        let stretch = rewrite(fetched, &(from..comparison.window.end))?;
+        let is_hidden = self.hides_last_batch && had_room && fetched.batches.is_empty();
+        let hidden_until = if is_hidden { fetched.stable } else { from };
+        let mut stretch = rewrite(fetched, &(from..comparison.window.end), true)?;
+        stretch.fill(hidden_until);
         let end = stretch.end.min(comparison.window.end);
         if end == from && had_room {
             return Err(anyhow!(
@@ -379,6 +400,10 @@ impl Progress {
             retry,
         });
     }
+}
+
+fn no_records(from: u64) -> String {
+    format!("the source gives no records from offset {from} on, although it has more")
 }
 
 #[cfg(test)]

@@ -15,6 +15,7 @@ use tidelog_types::{PartitionIndex, Printable, TopicId, TopicPartition};
 use tokio::time::{Instant, sleep};
 
 use crate::rewrite::Stretch;
+use crate::topics::HIDDEN_GROUPS;
 
 const POLL: Duration = Duration::from_millis(250);
 /// Time for which the partitions of a lost source are tried.
@@ -141,6 +142,9 @@ pub async fn promote(
         match report.unsettled {
             _ if report.watch_number < number && watch_number <= number => {
                 show("the mirror has not seen the request yet");
+            }
+            Some(reason) if reason.contains(HIDDEN_GROUPS.0) => {
+                bail!("nothing was promoted, because {reason}")
             }
             Some(reason) if watch_number == number => show(&reason),
             _ => {

@@ -13,6 +13,9 @@ use tidelog_types::limits::MAX_MAX_MESSAGE_BYTES;
 use crate::comparison::Digest;
 use crate::source::FetchResult;
 
+/// Position of the format's number, in all formats.
+const MAGIC_AT: usize = 16;
+
 /// Batches without gaps between them.
 #[derive(Debug)]
 pub(crate) struct Stretch {
@@ -64,8 +67,15 @@ impl Stretch {
 }
 
 /// Returns the batches from `wanted.start` on that begin within `wanted`. A batch that cannot be
-/// copied is an error once it is the first, so all before it arrive.
-pub(crate) fn rewrite(mut fetched: FetchResult, wanted: &Range<u64>) -> Result<Stretch> {
+/// copied is an error once it is the first, so all before it arrive. With `repairs`, all records are
+/// read, and mended where that is needed.
+pub(crate) fn rewrite(mut fetched: FetchResult, wanted: &Range<u64>, repairs: bool) -> Result<Stretch> {
+    // A message of an old format may be shorter than a batch's header, and would count as cut off.
+    ensure!(
+        fetched.batches.get(MAGIC_AT).is_none_or(|magic| *magic > 1),
+        "the source's records at offset {} are older than Kafka 0.11, and cannot be copied",
+        wanted.start
+    );
     fetched.aborted.sort_unstable_by_key(|(_, first)| *first);
     let (mut later, mut aborted) = (fetched.aborted.into_iter().peekable(), BTreeSet::new());
     let (mut stretch, mut seen) = (Stretch::at(wanted.start), wanted.start);
@@ -100,7 +110,14 @@ pub(crate) fn rewrite(mut fetched: FetchResult, wanted: &Range<u64>) -> Result<S
                     !(header.attributes.is_transactional() && aborted.contains(&header.producer_id))
                 };
                 let is_kept = is_kept && header.record_count > 0 && end > seen;
-                Ok((if is_kept { copy_of(batch, seen)? } else { None }, end))
+                Ok((
+                    if is_kept {
+                        copy_of(batch, seen, repairs)?
+                    } else {
+                        None
+                    },
+                    end,
+                ))
             }),
         };
         let (copy, end) = match next {
@@ -120,7 +137,7 @@ pub(crate) fn rewrite(mut fetched: FetchResult, wanted: &Range<u64>) -> Result<S
     Ok(stretch)
 }
 
-fn copy_of(batch: Batch, first: u64) -> Result<Option<Batch>> {
+fn copy_of(batch: Batch, first: u64, repairs: bool) -> Result<Option<Batch>> {
     let size_bytes = batch.bytes().len();
     ensure!(
         size_bytes <= MAX_MAX_MESSAGE_BYTES as usize,
@@ -128,14 +145,15 @@ fn copy_of(batch: Batch, first: u64) -> Result<Option<Batch>> {
     );
     let copy = batch.as_copy();
     if copy.header().base_offset.0 < first {
-        return Ok(copy.beginning_at(Offset(first))?);
+        return Ok(copy.repaired()?.beginning_at(Offset(first))?);
     }
-    Ok(Some(copy))
+    Ok(Some(if repairs { copy.repaired()? } else { copy }))
 }
 
 #[cfg(test)]
 pub(crate) mod tests {
     use proptest::prelude::*;
+    use tidelog_record::{BatchBuilder, Compression, NewRecord};
 
     use super::*;
 
@@ -208,11 +226,58 @@ pub(crate) mod tests {
             let mut fetched = log();
             let is_whole = cut >= fetched.batches.len();
             fetched.batches.truncate(cut);
-            let stretch = rewrite(fetched, &(first..u64::MAX)).unwrap();
+            let stretch = rewrite(fetched, &(first..u64::MAX), false).unwrap();
             let wanted = [0, 2, 13, 15, 19, 21].into_iter().filter(|offset| (first..stretch.end).contains(offset));
             prop_assert_eq!(offsets(&stretch, first), wanted.collect::<Vec<_>>());
             prop_assert!(!is_whole || stretch.end == 33);
         }
+    }
+
+    /// Returns three records of 1969 as Kafka stores them after `spoil`.
+    fn odd(codec: Compression, spoil: impl FnOnce(&mut Vec<u8>)) -> FetchResult {
+        let mut builder = BatchBuilder::new(codec);
+        for value in 0..3 {
+            builder
+                .append(NewRecord::new(-5000, None, Some(&[value])))
+                .unwrap();
+        }
+        let mut bytes = builder.build(None).unwrap().bytes().to_vec();
+        spoil(&mut bytes);
+        let (length, crc) = (bytes.len() as u32 - 12, crc32c::crc32c(&bytes[21..]));
+        bytes[8..12].copy_from_slice(&length.to_be_bytes());
+        bytes[17..21].copy_from_slice(&crc.to_be_bytes());
+        FetchResult {
+            end: 3,
+            stable: 3,
+            aborted: Vec::new(),
+            batches: bytes.into(),
+        }
+    }
+
+    #[test]
+    fn odd_batches_that_kafka_stores_are_repaired() {
+        let codecs = Compression::ALL
+            .into_iter()
+            .filter(|codec| codec.is_built_in() && *codec != Compression::None);
+        let padded = codecs.map(|codec| odd(codec, |bytes| bytes.extend([7; 3])));
+        // Each record has eight bytes, and its fourth is the offset delta.
+        let misnumbered = odd(Compression::None, |bytes| {
+            bytes[HEADER_BYTES + 3..]
+                .iter_mut()
+                .step_by(8)
+                .for_each(|delta| *delta = 0);
+        });
+        for fetched in padded.chain([misnumbered]) {
+            assert_eq!(
+                offsets(&rewrite(fetched.clone(), &(1..3), false).unwrap(), 1),
+                [1, 2]
+            );
+            let whole = rewrite(fetched, &(0..3), true).unwrap();
+            assert_eq!(offsets(&whole, 0), [0, 1, 2]);
+            whole.batches[0].clone().checked().unwrap();
+        }
+        let cut = odd(Compression::None, |bytes| bytes.truncate(bytes.len() - 1));
+        assert!(rewrite(cut, &(0..3), true).is_err());
     }
 
     #[test]
@@ -226,14 +291,15 @@ pub(crate) mod tests {
             batches: batches.into(),
         };
         let all = [batch(0, 0, 7), second.clone(), batch(6, 0, 7)].concat();
-        assert_eq!(rewrite(fetched(all), &(0..9)).unwrap().end, 3);
+        assert_eq!(rewrite(fetched(all), &(0..9), false).unwrap().end, 3);
         let mut uncounted = batch(3, 0, 7);
         uncounted[60] = 0;
         let crc = crc32c::crc32c(&uncounted[21..]);
         uncounted[17..21].copy_from_slice(&crc.to_be_bytes());
-        for wrong in [second, batch(100, 0, 7), uncounted] {
+        let short_of_magic_1 = [&[0; 16][..], &[1; 20]].concat();
+        for wrong in [second, batch(100, 0, 7), uncounted, short_of_magic_1] {
             assert!(
-                rewrite(fetched(wrong), &(3..u64::MAX))
+                rewrite(fetched(wrong), &(3..u64::MAX), false)
                     .unwrap_err()
                     .to_string()
                     .contains("offset 3")

@@ -26,6 +26,9 @@ pub(crate) struct Round {
     pub(crate) copies: BTreeSet<TopicId>,
     pub(crate) starts: Offsets,
     pub(crate) ends: Offsets,
+    /// The partitions whose offsets are copied, each with its copy's id and the highest offset that
+    /// means the same at both sides. That is the end at which it was promoted.
+    pub(crate) targets: BTreeMap<TopicPartition, (TopicId, u64)>,
     /// The watch that was known when it began, and the ends of its topics.
     pub(crate) watch: (u64, Offsets),
 }
@@ -41,8 +44,19 @@ pub(crate) struct Rounds {
     pub(crate) stored: Option<Duration>,
     /// The topics of the last round that was reached.
     copies: BTreeSet<TopicId>,
-    /// Each offset as it was last handled, and the time from which it is looked at again.
-    handled: BTreeMap<String, BTreeMap<TopicPartition, (Commit, Duration)>>,
+    /// Each group's offsets as they were last handled, and the time for another look at them.
+    handled: BTreeMap<String, (Commits, Duration)>,
+}
+
+impl Round {
+    /// Returns those of a group's offsets that are copied.
+    pub(crate) fn copied(&self, source: &Commits) -> Commits {
+        let copied = source.iter().filter_map(|(partition, (offset, metadata))| {
+            let (_, highest) = self.targets.get(partition)?;
+            Some((partition.clone(), (*offset.min(highest), metadata.clone())))
+        });
+        copied.collect()
+    }
 }
 
 impl Rounds {
@@ -105,45 +119,28 @@ impl Rounds {
         self.stands_still(watch_number) && self.stored >= Some(self.still.1)
     }
 
-    /// Returns those of a group's offsets that may need a commit.
-    pub(crate) fn news(&self, group: &str, source: &Commits, now: Duration) -> Commits {
-        let old = |partition| self.handled.get(group)?.get(partition);
-        let all = source.iter().filter(|(partition, commit)| {
-            old(*partition).is_none_or(|(old, at)| old != *commit || now >= *at)
-        });
-        all.map(|(partition, commit)| (partition.clone(), commit.clone()))
-            .collect()
+    /// True if a group with these offsets must be looked at.
+    pub(crate) fn is_due(&self, group: &str, source: &Commits, now: Duration) -> bool {
+        self.handled
+            .get(group)
+            .is_none_or(|(old, at)| old != source || now >= *at)
     }
 
-    /// Returns the commits for a group without members, which has the offsets `target` here. One is
-    /// lowered only if it has fallen at the source, because the group may have moved and gone on.
-    /// If it `has_read` here, one is raised only on seeing it change, because it may be rewound.
-    pub(crate) fn commits(&self, group: &str, news: &Commits, target: &Offsets, has_read: bool) -> Commits {
-        let old = |partition| {
-            self.handled
-                .get(group)?
-                .get(partition)
-                .map(|((offset, _), _)| *offset)
-        };
-        let all =
-            news.iter().filter(
-                |(partition, (offset, _))| match (old(*partition), target.get(*partition)) {
-                    (_, None) => true,
-                    (None, Some(here)) if has_read => here == offset,
-                    (Some(old), Some(here)) if old == *offset => here == offset,
-                    (old, Some(here)) => offset >= here || old > Some(*offset),
-                },
-            );
-        all.map(|(partition, commit)| (partition.clone(), commit.clone()))
-            .collect()
+    /// True if one of the offsets has changed at the source since it was handled.
+    pub(crate) fn has_moved(&self, group: &str, source: &Commits) -> bool {
+        let mut old = self.handled.get(group).into_iter().flat_map(|(old, _)| old);
+        old.any(|(partition, (old, _))| source.get(partition).is_some_and(|(new, _)| new != old))
     }
 
-    pub(crate) fn note_handled(&mut self, group: &str, news: Commits, now: Duration) {
-        let own = self.handled.entry(group.to_owned()).or_default();
-        own.extend(
-            news.into_iter()
-                .map(|(partition, commit)| (partition, (commit, now + REFRESH))),
-        );
+    pub(crate) fn note_handled(&mut self, group: &str, source: Commits, now: Duration) {
+        self.handled.insert(group.to_owned(), (source, now + REFRESH));
+    }
+
+    /// Makes a group due whose commit has failed, and may be stored nevertheless.
+    pub(crate) fn note_failed(&mut self, group: &str) {
+        self.handled
+            .entry(group.to_owned())
+            .and_modify(|(_, at)| *at = Duration::ZERO);
     }
 
     /// Makes the next round look at all offsets again, as it does for a new copy.
@@ -157,12 +154,8 @@ impl Rounds {
         let has_new_copy = !round.copies.is_subset(&self.copies);
         self.copies.clone_from(&round.copies);
         self.handled.retain(|group, _| round.groups.contains_key(group));
-        for (_, own) in self
-            .handled
-            .iter_mut()
-            .filter(|(group, _)| has_new_copy || !is_known(group))
-        {
-            for (_, at) in own.values_mut() {
+        for (group, (own, at)) in &mut self.handled {
+            if has_new_copy || !(own.is_empty() || is_known(group)) {
                 *at = Duration::ZERO;
             }
         }
@@ -230,19 +223,11 @@ mod tests {
             else {
                 return;
             };
-            let news = self.rounds.news("service", &round.groups["service"], self.now);
-            let here = self
-                .committed_here
-                .map(|offset| (partition(0), offset))
-                .into_iter()
-                .collect();
-            let commits = self.rounds.commits("service", &news, &here, false);
-            self.committed_here = commits
-                .values()
-                .next()
-                .map(|(offset, _)| *offset)
-                .or(self.committed_here);
-            self.rounds.note_handled("service", news, self.now);
+            let source = &round.groups["service"];
+            if self.rounds.is_due("service", source, self.now) {
+                self.committed_here = Some(source[&partition(0)].0);
+                self.rounds.note_handled("service", source.clone(), self.now);
+            }
             self.rounds.stored = Some(round.began);
         }
     }
@@ -283,13 +268,13 @@ mod tests {
                 },
                 |_| is_known,
             );
-            let news = rounds.news("g", &commits, Duration::ZERO);
-            rounds.note_handled("g", news.clone(), Duration::ZERO);
-            news.len()
+            let is_due = rounds.is_due("g", &commits, Duration::ZERO);
+            rounds.note_handled("g", commits.clone(), Duration::ZERO);
+            is_due
         };
         assert_eq!(
             [offer(1, true), offer(1, true), offer(2, true), offer(2, false)],
-            [1, 0, 1, 1]
+            [true, false, true, true]
         );
     }
 
@@ -309,35 +294,31 @@ mod tests {
     }
 
     #[test]
-    fn restart_raises_only_a_group_that_has_not_read_here() {
-        let (source, here) = (
-            [(partition(0), (90, String::new()))].into(),
-            [(partition(0), 20)].into(),
+    fn offset_is_due_when_it_changes_and_once_a_day() {
+        let (mut rounds, at) = (Rounds::default(), |offset| {
+            Commits::from([(partition(0), (offset, String::new()))])
+        });
+        rounds.note_handled("g", at(5), Duration::ZERO);
+        assert_eq!(
+            [23, 24].map(|hours| rounds.is_due("g", &at(5), Duration::from_hours(hours))),
+            [false, true]
         );
-        let counts =
-            [false, true].map(|has_read| Rounds::default().commits("g", &source, &here, has_read).len());
-        assert_eq!(counts, [1, 0]);
+        for (source, has_moved) in [(at(4), true), (at(6), true), (Commits::new(), false)] {
+            assert!(rounds.is_due("g", &source, Duration::ZERO));
+            assert_eq!(rounds.has_moved("g", &source), has_moved);
+        }
     }
 
     #[test]
-    fn group_that_has_moved_keeps_its_own_offset() {
-        let mut rounds = Rounds::default();
-        let mut offer = |source: u64, here: u64, hours| {
-            let now = Duration::from_hours(hours);
-            let news = rounds.news("g", &[(partition(0), (source, String::new()))].into(), now);
-            let count = rounds
-                .commits("g", &news, &[(partition(0), here)].into(), true)
-                .len();
-            rounds.note_handled("g", news, now);
-            count == 1
+    fn offset_ends_where_its_partition_was_promoted() {
+        let round = Round {
+            targets: [(partition(0), (TopicId::from_slice(&[1; 16]).unwrap(), 7))].into(),
+            ..Round::default()
         };
-        assert!(!offer(10, 20, 0), "it went on here before the mirror restarted");
-        assert!(!offer(10, 3, 25), "it was rewound here");
-        assert!(offer(5, 20, 26), "it was rewound at the source");
+        let source = [0, 1].map(|index| (partition(index), (9, String::new())));
         assert_eq!(
-            [offer(5, 5, 27), offer(5, 5, 51)],
-            [false, true],
-            "an offset is refreshed daily"
+            round.copied(&source.into()),
+            [(partition(0), (7, String::new()))].into()
         );
     }
 }

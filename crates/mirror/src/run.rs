@@ -1,26 +1,25 @@
 //! Drives the lanes and the rounds of a mirror, and reports to Tidelog.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use futures::{StreamExt as _, stream};
 use parking_lot::Mutex;
 use tidelog_client::Admin;
 use tidelog_client::admin::v1::alter_mirror_request::Edit;
 use tidelog_client::admin::v1::{Mirror, MirrorReport};
-use tidelog_client::consumer::OffsetAndMetadata;
 use tidelog_toolkit::admin::{AdminExt as _, MirrorExt as _, id_bytes};
-use tidelog_types::{ErrorCode, Printable, TopicName, TopicPartition};
+use tidelog_types::{ErrorCode, TopicName};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, interval, sleep};
 
 use crate::gaps;
+use crate::groups::Groups;
 use crate::lane::{self, Shared};
-use crate::rounds::{Commits, Offsets, Round, Rounds};
+use crate::rounds::Rounds;
 use crate::source::Source;
 use crate::survey::Survey;
 use crate::topics::Selection;
@@ -33,7 +32,8 @@ const HURRY: Duration = Duration::from_mins(1);
 const TICK: Duration = Duration::from_millis(500);
 /// Time after which a failure of the rounds is reported.
 const GRACE: Duration = Duration::from_secs(10);
-const MAX_CONCURRENT_GROUPS: usize = 16;
+/// The feature level from which coordinators know which offsets are copies.
+const FEATURE_LEVEL: u32 = 7;
 /// Maximum number of the problems in a report.
 const MAX_PROBLEMS: usize = 20;
 
@@ -66,9 +66,9 @@ struct Status {
     stored: Option<Instant>,
     failure: Option<(Instant, String)>,
     topics: BTreeMap<TopicName, String>,
-    groups: BTreeMap<String, String>,
-    /// The groups without members that are further at Tidelog than at the source.
-    ahead: BTreeSet<String>,
+    group_count: usize,
+    group_problems: Vec<String>,
+    throttled_until: Arc<Mutex<Option<Instant>>>,
     losses: Vec<String>,
     gap_failure: Option<String>,
     watch: (u64, Option<String>),
@@ -81,6 +81,11 @@ pub async fn run(
     options: RunOptions,
     observer: &impl Observer,
 ) -> Result<Infallible> {
+    let level = admin.tools().describe_cluster().await?.feature_level;
+    ensure!(
+        level >= FEATURE_LEVEL,
+        "a mirror needs feature level {FEATURE_LEVEL}, but the cluster is at level {level}; finish its upgrade"
+    );
     let (all, _) = admin.tools().list_mirrors(None).await?;
     let had_schemas =
         |old: &Mirror| old.name == options.name && old.topic_count > 0 && old.report().copies_schemas;
@@ -90,7 +95,7 @@ pub async fn run(
          --without-registry",
         options.name
     );
-    let begin = Edit::Begin(source.metadata().await?.cluster_id);
+    let begin = Edit::Begin(source.metadata(false).await?.cluster_id);
     let shared = Arc::new(Shared {
         mirror: admin.tools().alter_mirror(&options.name, 0, begin).await?,
         admin,
@@ -101,6 +106,7 @@ pub async fn run(
     });
     let status = Mutex::new(Status {
         has_schemas: options.has_schemas,
+        throttled_until: Arc::clone(&source.throttled_until),
         ..Status::default()
     });
     let mut driver = Driver {
@@ -110,6 +116,7 @@ pub async fn run(
         began: Instant::now(),
         hurried: None,
         rounds: Rounds::default(),
+        groups: Groups::default(),
         lanes: BTreeMap::new(),
         tasks: JoinSet::new(),
     };
@@ -127,6 +134,7 @@ struct Driver<'a> {
     /// The time until which rounds are short for a promotion.
     hurried: Option<Instant>,
     rounds: Rounds,
+    groups: Groups,
     lanes: BTreeMap<Arc<str>, AbortHandle>,
     tasks: JoinSet<()>,
 }
@@ -237,92 +245,26 @@ impl Driver<'_> {
                 .take_reached(|partition, end| board.get(partition).is_none_or(|own| own.has_reached(end)))
         };
         let Some(round) = reached else { return };
-        // After a failure, all groups count as unknown, which only costs calls.
-        let here = self
-            .shared
-            .admin
-            .list_groups()
-            .await
-            .into_iter()
-            .flat_map(|all| all.groups);
-        let here: BTreeMap<_, _> = here.map(|group| (group.group_id, group.members)).collect();
-        self.rounds.review(&round, |group| here.contains_key(group));
-        self.status
-            .lock()
-            .ahead
-            .retain(|group| here.get(group) == Some(&0));
-        let (this, own) = (&*self, &round);
-        let one = async |(group, commits): (&String, &Commits)| {
-            (group.clone(), this.commit(group, commits, own).await)
-        };
-        let results: Vec<_> = stream::iter(&round.groups)
-            .map(one)
-            .buffer_unordered(MAX_CONCURRENT_GROUPS)
-            .collect()
+        self.groups
+            .store(&self.shared.admin, &mut self.rounds, &round)
             .await;
-        let mut failures = BTreeMap::new();
-        for (group, result) in results {
-            match result {
-                Ok(news) => self.rounds.note_handled(&group, news, round.began),
-                Err(error) => drop(failures.insert(
-                    group,
-                    format!("{error}; if that lasts, leave the group out with --groups"),
-                )),
+        for (group, own) in &round.groups {
+            if own.is_empty() && !self.groups.failures.contains_key(group) {
+                self.survey.forget(group);
             }
         }
         let mut status = self.status.lock();
         // A trim must not overtake a group whose offsets are old.
-        if failures.is_empty() {
+        if self.groups.failures.is_empty() {
             let minute = |time: Duration| time.as_secs() / 60;
             let repeats = self.rounds.stored.map(minute) != Some(minute(round.began));
             for (partition, own) in self.shared.board.lock().iter_mut() {
                 own.trim_to(round.starts.get(partition).copied().unwrap_or(0), repeats);
             }
             (self.rounds.stored, status.stored) = (Some(round.began), Some(self.began + round.began));
+            status.group_count = self.groups.copied_count;
         }
-        status.groups = failures;
-    }
-
-    /// Stores a group's offsets, and returns those that are handled.
-    async fn commit(&self, group: &str, source: &Commits, round: &Round) -> tidelog_client::Result<Commits> {
-        let (admin, mut news) = (&self.shared.admin, self.rounds.news(group, source, round.began));
-        news.retain(|partition, _| round.ends.contains_key(partition));
-        if news.is_empty() {
-            return Ok(news);
-        }
-        let (here, has_read): (Offsets, _) = match admin.tools().describe_group(group).await {
-            Ok(own) if !own.members.is_empty() => return Ok(Commits::new()),
-            Ok(own) => (
-                tidelog_toolkit::lag::commits_of(&own).collect(),
-                own.group_epoch > 0,
-            ),
-            Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => (Offsets::new(), false),
-            Err(error) => return Err(error),
-        };
-        let with_id = |(partition, (offset, metadata))| {
-            let mut commit = OffsetAndMetadata::new(offset);
-            commit.metadata = metadata;
-            let topic_id = self.shared.board.lock().get(&partition)?.topic_id;
-            Some((partition, topic_id, commit))
-        };
-        let commits: Vec<_> = self
-            .rounds
-            .commits(group, &news, &here, has_read)
-            .into_iter()
-            .filter_map(with_id)
-            .collect();
-        let is_ahead =
-            |(partition, (offset, _)): (&TopicPartition, &(u64, String))| here.get(partition) > Some(offset);
-        let lowered = commits
-            .iter()
-            .filter(|(partition, _, commit)| here.get(partition) > Some(&commit.offset));
-        if news.iter().filter(|one| is_ahead(*one)).count() > lowered.count() {
-            self.status.lock().ahead.insert(group.to_owned());
-        }
-        if !commits.is_empty() {
-            admin.tools().commit_copied_offsets(group, commits).await?;
-        }
-        Ok(news)
+        status.group_problems = self.groups.problems().take(MAX_PROBLEMS).collect();
     }
 
     /// Returns the reason why the watched topics cannot be promoted yet.
@@ -407,6 +349,10 @@ fn describe(shared: &Shared, status: &Status) -> (MirrorReport, usize) {
                 .or_insert_with(|| format!("partition {}: {problem}", partition.partition));
         }
     }
+    let is_throttled = status
+        .throttled_until
+        .lock()
+        .is_some_and(|until| until.elapsed() < GRACE);
     let failure = status
         .failure
         .iter()
@@ -419,23 +365,16 @@ fn describe(shared: &Shared, status: &Status) -> (MirrorReport, usize) {
                 .iter()
                 .map(|(topic, problem)| format!("topic {topic}: {problem}")),
         )
-        .chain(
-            status
-                .groups
-                .iter()
-                .map(|(group, problem)| format!("group {}: {problem}", Printable(group))),
-        )
-        .chain(status.ahead.iter().map(|group| {
-            format!(
-                "group {}: it is further at Tidelog than at the source, and would skip records; unless it has moved, \
-                 delete it at Tidelog",
-                Printable(group)
-            )
-        }))
+        .chain(status.group_problems.iter().cloned())
         .chain(status.losses.iter().cloned())
+        .chain(
+            is_throttled
+                .then(|| "the source's quota slows the copy down; raise it to copy faster".to_owned()),
+        )
         .take(MAX_PROBLEMS)
         .collect();
     report.copies_schemas = status.has_schemas;
+    report.group_count = status.group_count as u32;
     report.round_age_ms = status.stored.map(|at| at.elapsed().as_millis() as u64);
     (report.watch_number, report.unsettled) = status.watch.clone();
     (report, board.len())

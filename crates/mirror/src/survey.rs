@@ -11,11 +11,12 @@ use tidelog_toolkit::admin::{AdminExt as _, MirrorExt as _, MirrorTopic, id_byte
 use tidelog_types::{PartitionIndex, Printable, TopicId, TopicName, TopicPartition, plural};
 use tokio::time::Instant;
 
+use crate::groups;
 use crate::lane::Shared;
 use crate::progress::Progress;
 use crate::rounds::{Commits, Offsets, Round};
 use crate::source::{Configs, Edge, Metadata, Place, Source, SourceError};
-use crate::topics::{self, Selection, TargetConfigs};
+use crate::topics::{self, HIDDEN_GROUPS, Selection, TargetConfigs};
 
 /// Time between two readings of all configs.
 const CONFIG_INTERVAL: Duration = Duration::from_secs(30);
@@ -37,6 +38,9 @@ pub(crate) struct Survey {
     released: BTreeSet<TopicName>,
     /// True if the source has groups, and none is selected although some are wanted.
     misses_groups: bool,
+    /// The groups that the source had, until they are deleted at Tidelog too.
+    groups: BTreeSet<String>,
+    knows_copied_groups: bool,
     /// The cause for each topic that cannot be followed.
     pub(crate) problems: BTreeMap<TopicName, String>,
     /// The things that the copy lacks, and that hold nothing up.
@@ -62,6 +66,8 @@ impl Survey {
             resumed: now.checked_sub(age).unwrap_or(now),
             inherited: None,
             misses_groups: false,
+            groups: BTreeSet::new(),
+            knows_copied_groups: false,
             configs: BTreeMap::new(),
             configs_read: None,
             tombstone_times: BTreeMap::new(),
@@ -73,7 +79,7 @@ impl Survey {
 
     /// Returns the ends that the source has, and a round if it has given all that one needs.
     /// `mirror` is the state at Tidelog, as it was before this call. If `is_hurried`, all configs
-    /// are read.
+    /// are read. Before a promotion, all brokers are asked.
     pub(crate) async fn take(
         &mut self,
         mirror: &Mirror,
@@ -81,8 +87,28 @@ impl Survey {
         is_hurried: bool,
     ) -> Result<(Offsets, Result<Round>)> {
         // Groups come first, so that each topic which they have written to is found afterwards.
-        let groups = self.groups().await;
-        let metadata = self.source.metadata().await?;
+        let (groups, asked) = (self.groups().await, self.source.brokers.clone());
+        let metadata = self.source.metadata(!mirror.watch().topic_ids.is_empty()).await?;
+        let groups = groups.and_then(|groups| {
+            ensure!(
+                asked == self.source.brokers,
+                "the source's brokers have just changed"
+            );
+            let (problem, cure) = HIDDEN_GROUPS;
+            ensure!(
+                metadata.shows_all_groups || self.selection.group_names().is_some(),
+                "{problem}; {cure}"
+            );
+            let offsets = metadata
+                .topics
+                .iter()
+                .find(|(name, _)| name.as_str() == TopicName::CONSUMER_OFFSETS);
+            ensure!(
+                offsets.is_none_or(|(_, own)| own.as_ref().is_ok_and(|own| !own.leaders.contains(&None))),
+                "some of the source's groups have no coordinator; start its brokers"
+            );
+            Ok(groups)
+        });
         ensure!(
             metadata.cluster_id == mirror.source_cluster_id,
             "the source now has the cluster id {}; check its address",
@@ -129,6 +155,31 @@ impl Survey {
             });
         }
         round.copies = copies.values().map(|copy| copy.topic_id).collect();
+        let target = |Place {
+                          partition, topic_id, ..
+                      }: &Place| {
+            let copy = copies
+                .get(&partition.topic)
+                .filter(|copy| copy.source_topic_id == *topic_id)?;
+            let promoted_end = copy.promoted_ends.get(partition.partition.0 as usize);
+            let highest = if copy.is_promoted {
+                *promoted_end?
+            } else {
+                u64::MAX
+            };
+            Some((partition.clone(), (copy.topic_id, highest)))
+        };
+        round.targets = places.iter().filter_map(target).collect();
+        // Otherwise a group's last offsets in a promoted topic would be left out.
+        for (partition, _) in round
+            .targets
+            .iter()
+            .filter(|(_, (_, highest))| *highest < u64::MAX)
+        {
+            if let Some(Err(error)) = ends.get(partition) {
+                missing.get_or_insert_with(|| anyhow!("{partition}: {error}"));
+            }
+        }
         let late = places
             .iter()
             .filter_map(|place| late_writes(place, &copies, [&starts, &ends]));
@@ -165,20 +216,60 @@ impl Survey {
     async fn groups(&mut self) -> Result<BTreeMap<String, Commits>> {
         let (mut all, listed) = (BTreeMap::new(), self.source.groups().await?);
         let pattern = &self.selection.groups;
+        // The source may have deleted a group while no mirror ran.
+        if !self.knows_copied_groups {
+            let copies = self.copies().await?;
+            let is_copy = |topic: &str| {
+                topic
+                    .parse::<TopicName>()
+                    .is_ok_and(|name| copies.contains_key(&name))
+            };
+            self.groups =
+                groups::following(&self.shared.admin, |name| pattern.is_match(name), is_copy).await?;
+            self.knows_copied_groups = true;
+        }
         self.misses_groups = !(listed.is_empty()
             || pattern.is_match("")
             || listed.iter().any(|one| pattern.is_match(&one.name)));
+        let commits = |name: &str, own: Result<Vec<_>, SourceError>| {
+            let own = own
+                .map_err(|error| anyhow!("group {}: {error}", Printable(name)))?
+                .into_iter();
+            anyhow::Ok(
+                own.map(|(partition, offset, metadata)| (partition, (offset, metadata)))
+                    .collect::<Commits>(),
+            )
+        };
         for group in listed {
             if self.selection.groups.is_match(&group.name) && group.kind != "share" {
-                let own = self.source.group_offsets(&group).await;
-                let own = own.map_err(|error| anyhow!("group {}: {error}", Printable(&group.name)))?;
-                let commits = own
-                    .into_iter()
-                    .map(|(partition, offset, metadata)| (partition, (offset, metadata)));
-                all.insert(group.name, commits.collect());
+                let own = commits(&group.name, self.source.group_offsets(&group).await)?;
+                let name = Printable(&group.name).to_string();
+                ensure!(
+                    all.insert(group.name, own).is_none(),
+                    "group {name} is just changing its coordinator"
+                );
             }
         }
+        // A group is also missing from the lists while its coordinator moves, or if it is hidden.
+        self.groups
+            .extend(self.selection.group_names().into_iter().flatten());
+        for name in self
+            .groups
+            .iter()
+            .filter(|name| !all.contains_key(*name))
+            .cloned()
+            .collect::<Vec<_>>()
+        {
+            let own = commits(&name, self.source.offsets_by_name(&name).await)?;
+            all.insert(name, own);
+        }
+        self.groups.extend(all.keys().cloned());
         Ok(all)
+    }
+
+    /// Stops asking for a group that the source has deleted.
+    pub(crate) fn forget(&mut self, group: &str) {
+        self.groups.remove(group);
     }
 
     async fn copies(&self) -> Result<BTreeMap<TopicName, MirrorTopic>> {
@@ -304,7 +395,7 @@ impl Survey {
         for (name, copy) in copies {
             let source = metadata.topics.get(name).and_then(|topic| topic.as_ref().ok());
             let leaders = source
-                .filter(|source| copy.is_promoted || source.id == copy.source_topic_id)
+                .filter(|source| copy.is_promoted || source.is(copy.source_topic_id))
                 .map_or(&[][..], |own| &own.leaders);
             // A partition that the copy still lacks holds up the rounds.
             for index in 0..leaders.len().max(copy.partitions as usize) {
@@ -314,7 +405,7 @@ impl Survey {
                 };
                 let leader = leaders.get(index).cloned().flatten();
                 let topic_id = source
-                    .filter(|_| copy.is_promoted)
+                    .filter(|own| copy.is_promoted && !own.is(copy.source_topic_id))
                     .map_or(copy.source_topic_id, |own| own.id);
                 places.extend(leader.clone().map(|leader| Place {
                     partition: partition.clone(),
@@ -331,6 +422,8 @@ impl Survey {
                     let kept = self.tombstone_times.get(name).copied();
                     own.is_compacted =
                         kept.is_some() || policy.is_none_or(|policy| policy.contains("compact"));
+                    own.hides_last_batch = metadata.cluster_id.starts_with("redpanda.")
+                        && policy.is_some_and(|policy| policy.contains("compact"));
                     own.max_lag = kept.filter(|_| !self.selection.accepts_missed_tombstones);
                     own.follows_trims = !self.selection.has_own_retention(name);
                     let inherited = self.inherited.as_ref().and_then(|all| all.get(&copy.topic_id));

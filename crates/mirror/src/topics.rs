@@ -32,6 +32,12 @@ const COPIED: [&str; 12] = [
     "value.schema.validation",
 ];
 
+/// The problem of a login without the right to describe the cluster, and its cure.
+pub(crate) const HIDDEN_GROUPS: (&str, &str) = (
+    "the source may hide groups, because the login may not describe its cluster",
+    "grant that right, or name all groups, as in --groups 'billing|shipping'",
+);
+
 pub(crate) type TargetConfigs = BTreeMap<String, String>;
 
 /// The part of a source that is copied.
@@ -74,6 +80,26 @@ pub fn whole_name(pattern: &str) -> Result<Regex, regex::Error> {
 }
 
 impl Selection {
+    /// Returns the groups, if their pattern only lists names.
+    pub(crate) fn group_names(&self) -> Option<Vec<String>> {
+        let names = self
+            .groups
+            .as_str()
+            .strip_prefix("^(?:")?
+            .strip_suffix(")$")?
+            .replace("\\.", ".");
+        let is_list = names
+            .chars()
+            .all(|one| one.is_alphanumeric() || "|._-:@/ ".contains(one));
+        is_list.then(|| {
+            names
+                .split('|')
+                .filter(|name| !name.is_empty())
+                .map(str::to_owned)
+                .collect()
+        })
+    }
+
     pub(crate) fn takes(&self, name: &TopicName, topic: Option<&SourceTopic>) -> bool {
         let is_internal = name.as_str().starts_with("__") || topic.is_some_and(|topic| topic.is_internal);
         !is_internal && self.topics.is_match(name.as_str())
@@ -100,6 +126,10 @@ impl Selection {
         // Set explicitly, the default of both systems would no longer wait for groups.
         if matches!(source.get(RETENTION_MS), Some((value, false)) if value == default_retention()) {
             all.remove(RETENTION_MS);
+        }
+        // At Redpanda, this keeps tombstones for ever.
+        if let Some(ms) = all.get_mut("delete.retention.ms").filter(|ms| *ms == "-1") {
+            *ms = u32::MAX.to_string();
         }
         // Kafka keeps a topic without any policy for ever.
         if source
@@ -176,7 +206,7 @@ pub(crate) async fn follow(
             result => Ok(result?),
         };
     };
-    if copy.source_topic_id != source.id {
+    if !source.is(copy.source_topic_id) {
         bail!(
             "it was created again at the source; only the copy has the old records now, so save them, and delete it to copy the new topic"
         );
@@ -212,14 +242,18 @@ pub(crate) async fn follow(
 mod tests {
     use super::*;
 
+    fn selection(groups: &str, configs: &[&str]) -> Selection {
+        Selection {
+            topics: whole_name(".*").unwrap(),
+            groups: whole_name(groups).unwrap(),
+            configs: configs.iter().map(|one| one.parse().unwrap()).collect(),
+            accepts_missed_tombstones: false,
+        }
+    }
+
     #[test]
     fn retention_that_is_the_default_of_both_systems_stays_unset() {
-        let selection = Selection {
-            topics: whole_name(".*").unwrap(),
-            groups: whole_name(".*").unwrap(),
-            configs: Vec::new(),
-            accepts_missed_tombstones: false,
-        };
+        let selection = selection(".*", &[]);
         let copied = |value: &str, is_own| {
             let source = [(RETENTION_MS.to_owned(), (value.to_owned(), is_own))];
             let mut configs = selection.configs(&"t".parse().unwrap(), &source.into());
@@ -231,13 +265,15 @@ mod tests {
     }
 
     #[test]
+    fn endless_tombstones_are_kept_as_long_as_is_possible() {
+        let source = [("delete.retention.ms".to_owned(), ("-1".to_owned(), true))];
+        let configs = selection(".*", &[]).configs(&"t".parse().unwrap(), &source.into());
+        assert_eq!(configs["delete.retention.ms"], "4294967295");
+    }
+
+    #[test]
     fn copy_keeps_as_many_bytes_as_kafka_or_as_the_operator_chooses() {
-        let selection = Selection {
-            topics: whole_name(".*").unwrap(),
-            groups: whole_name(".*").unwrap(),
-            configs: vec!["own:retention.bytes=7".parse().unwrap()],
-            accepts_missed_tombstones: false,
-        };
+        let selection = selection(".*", &["own:retention.bytes=7"]);
         for (topic, limit, wanted) in [("t", "10", "110"), ("t", "-1", "-1"), ("own", "10", "7")] {
             let source = [("retention.bytes", limit), ("segment.bytes", "100")];
             let source = source.map(|(key, value)| (key.to_owned(), (value.to_owned(), true)));
@@ -248,5 +284,22 @@ mod tests {
             );
             assert_eq!(selection.has_own_retention(&name), topic == "own");
         }
+    }
+
+    #[test]
+    fn only_a_list_of_names_names_groups() {
+        let names = |pattern| {
+            let selection = selection(pattern, &[]);
+            selection.group_names()
+        };
+        assert_eq!(
+            names(r"billing|shop\.mail-1").unwrap(),
+            ["billing", "shop.mail-1"]
+        );
+        assert_eq!(names(""), Some(Vec::new()));
+        assert_eq!(
+            [names(".*"), names("shop.+"), names("(a|b)-1")],
+            [None, None, None]
+        );
     }
 }

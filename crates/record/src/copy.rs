@@ -5,11 +5,15 @@ use bytes::Bytes;
 use tidelog_types::limits::MAX_MAX_MESSAGE_BYTES;
 use tidelog_types::{LeaderEpoch, Offset};
 
+use crate::compress::{Decompressor, decompress};
 use crate::iter::Cursor;
 use crate::validate::NO_TIMESTAMP;
 use crate::varint::{put_i64, take_i64};
 use crate::view::BatchView;
-use crate::{Batch, BatchError, BatchHeader, DEFAULT_OPENED_BYTES, EmptiedRange, HEADER_BYTES, OpenError};
+use crate::{
+    Batch, BatchError, BatchHeader, CheckProgress, DEFAULT_OPENED_BYTES, EmptiedRange, HEADER_BYTES,
+    OpenError, ProducedError,
+};
 
 impl Batch {
     /// Validates the untrusted bytes of one copied batch. [`Batch::record_check`] checks its
@@ -47,6 +51,55 @@ impl Batch {
         self.with_header(header)
     }
 
+    /// Returns a batch of another cluster whose records pass the check. Kafka stores two flaws, which
+    /// are mended: bytes behind a compressed stream, and offset deltas that do not rise.
+    pub fn repaired(self) -> Result<Self, ProducedError> {
+        let Err(flaw) = self.check_with_holes() else {
+            return Ok(self);
+        };
+        let readable = |batch: &Self| batch.check_with_holes().is_ok();
+        let payload = self.readable_payload();
+        let kept = payload.iter().cloned();
+        let is_dense = self.header().record_count == self.header().last_offset_delta + 1;
+        let renumbered = payload
+            .iter()
+            .filter(|_| is_dense)
+            .filter_map(|payload| renumbered(payload));
+        let sealed = |records| self.with_records(records, self.header().record_count).ok();
+        kept.chain(renumbered)
+            .filter_map(sealed)
+            .find(readable)
+            .ok_or(flaw)
+    }
+
+    fn check_with_holes(&self) -> Result<(), ProducedError> {
+        let mut check = self.record_check()?.allowing_holes();
+        while check.step(usize::MAX)? == CheckProgress::Part {}
+        Ok(())
+    }
+
+    /// Returns room for a header, and the records up to where their stream can no longer be read.
+    fn readable_payload(&self) -> Option<Vec<u8>> {
+        let (codec, payload) = (
+            self.header().attributes.compression()?,
+            self.bytes().slice(HEADER_BYTES..),
+        );
+        let mut all = vec![0; HEADER_BYTES];
+        if let Ok(whole) = decompress(codec, &payload, DEFAULT_OPENED_BYTES) {
+            all.extend(whole);
+            return Some(all);
+        }
+        let (mut stream, mut end) = (
+            Decompressor::new(codec, payload, DEFAULT_OPENED_BYTES).ok()?,
+            HEADER_BYTES,
+        );
+        while let Ok(read @ 1..) = stream.read(&mut all, end) {
+            end += read;
+        }
+        all.truncate(end);
+        Some(all)
+    }
+
     /// Returns batches without records that cover these offsets.
     pub fn fillers(first: Offset, end: Offset) -> impl Iterator<Item = Self> {
         const MOST: u64 = i32::MAX as u64;
@@ -70,7 +123,7 @@ impl Batch {
             first.distance_from(self.header().base_offset),
         );
         let (mut cursor, mut rest) = (Cursor::new(self.header()), &records.payload()[..]);
-        let (mut kept, mut count, mut fields) = (vec![0; HEADER_BYTES], 0, Vec::new());
+        let (mut kept, mut count) = (vec![0; HEADER_BYTES], 0);
         loop {
             let mut own = rest;
             let Some(record) = cursor.advance(&mut rest) else {
@@ -80,17 +133,7 @@ impl Batch {
             if offset < first {
                 continue;
             }
-            // The cursor has read these: length, attributes, timestamp delta and offset delta.
-            own = &own[..own.len() - rest.len()];
-            take_i64(&mut own);
-            fields.clear();
-            fields.extend(own.split_off_first());
-            put_i64(&mut fields, take_i64(&mut own).unwrap_or_default());
-            take_i64(&mut own);
-            put_i64(&mut fields, offset.distance_from(first).cast_signed());
-            put_i64(&mut kept, (fields.len() + own.len()) as i64);
-            kept.extend_from_slice(&fields);
-            kept.extend_from_slice(own);
+            move_record(&mut own, offset.distance_from(first), &mut kept);
             count += 1;
         }
         if count == 0 {
@@ -104,4 +147,30 @@ impl Batch {
         };
         Ok(Some(rest.with_header(header)))
     }
+}
+
+/// Takes a record from the front of `rest`, and appends it with this offset delta. Returns `None` if
+/// it is malformed.
+fn move_record(rest: &mut &[u8], delta: u64, to: &mut Vec<u8>) -> Option<()> {
+    let length = usize::try_from(take_i64(rest)?).ok()?;
+    let mut own = rest.split_off(..length)?;
+    // These come first: attributes, timestamp delta and offset delta.
+    let mut fields = vec![*own.split_off_first()?];
+    put_i64(&mut fields, take_i64(&mut own)?);
+    take_i64(&mut own)?;
+    put_i64(&mut fields, delta.cast_signed());
+    put_i64(to, (fields.len() + own.len()) as i64);
+    to.extend_from_slice(&fields);
+    to.extend_from_slice(own);
+    Some(())
+}
+
+/// Gives each record its position as its offset delta. Both sides begin with room for a header.
+fn renumbered(records: &[u8]) -> Option<Vec<u8>> {
+    let (mut rest, mut all, mut delta) = (&records[HEADER_BYTES..], vec![0; HEADER_BYTES], 0);
+    while !rest.is_empty() {
+        move_record(&mut rest, delta, &mut all)?;
+        delta += 1;
+    }
+    Some(all)
 }

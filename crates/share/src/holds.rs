@@ -84,6 +84,13 @@ impl Holds {
         }
     }
 
+    /// True while a question waits for its answer.
+    pub fn is_open(&self, partition: TopicIdPartition) -> bool {
+        self.questions
+            .get(&partition)
+            .is_some_and(|own| own.answer.is_none())
+    }
+
     /// Makes earlier questions void. The leader calls this when a queue gets a start.
     pub fn discard(&mut self, partition: TopicIdPartition) {
         self.questions.remove(&partition);

@@ -29,7 +29,7 @@ use crate::expiry::{ChainLink, first_to_expire};
 use crate::failure::TlsFailure;
 use crate::folder::{CERTIFICATE_FILE, CertsError, Folder, provider};
 use crate::stream::{ReadAhead, Stream};
-use crate::trust::{ServerVerifier, Trust};
+use crate::trust::{HostCheck, ServerVerifier, Trust};
 
 /// Longest sleep while waiting for a certificate to expire. The clock may be set meanwhile.
 const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_mins(1);
@@ -306,7 +306,7 @@ impl Configs {
                 &folder,
                 ServerVerifier {
                     trust,
-                    checks_host: false,
+                    hosts: HostCheck::None,
                 },
             )?,
             folder,

@@ -14,13 +14,14 @@ use tokio_rustls::TlsConnector;
 use crate::failure::TlsFailure;
 use crate::folder::{CertsError, Folder, Identity, provider};
 use crate::stream::{ReadAhead, Stream};
-use crate::trust::{ServerVerifier, Trust};
+use crate::trust::{HostCheck, ServerVerifier, Trust};
 
 /// A client's folder of certificates. It is read again for each new connection, so a renewed
 /// certificate needs no restart.
 pub struct ClientCerts {
     path: PathBuf,
     identity: Identity,
+    hosts: HostCheck,
     current: Mutex<(Folder, Arc<ClientConfig>)>,
 }
 
@@ -32,11 +33,17 @@ impl ClientCerts {
 
     /// Like [`Self::load`], but may leave the holder's files alone.
     pub fn load_with(path: &Path, identity: Identity) -> Result<Self, CertsError> {
+        Self::load_for(path, identity, HostCheck::AlternativeNames)
+    }
+
+    /// Like [`Self::load_with`], for servers other than Tidelog's brokers.
+    pub fn load_for(path: &Path, identity: Identity, hosts: HostCheck) -> Result<Self, CertsError> {
         let folder = Folder::read_with(path, identity)?;
-        let config = config(path, &folder)?;
+        let config = config(path, &folder, hosts)?;
         Ok(Self {
             path: path.to_owned(),
             identity,
+            hosts,
             current: Mutex::new((folder, config)),
         })
     }
@@ -58,7 +65,7 @@ impl ClientCerts {
         let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
         if let Ok(folder) = read
             && folder != current.0
-            && let Ok(config) = config(&self.path, &folder)
+            && let Ok(config) = config(&self.path, &folder, self.hosts)
         {
             *current = (folder, config);
         }
@@ -74,15 +81,9 @@ impl fmt::Debug for ClientCerts {
     }
 }
 
-fn config(path: &Path, folder: &Folder) -> Result<Arc<ClientConfig>, CertsError> {
+fn config(path: &Path, folder: &Folder, hosts: HostCheck) -> Result<Arc<ClientConfig>, CertsError> {
     let trust = Arc::new(Trust::new(path, folder)?);
-    dialling_config(
-        folder,
-        ServerVerifier {
-            trust,
-            checks_host: true,
-        },
-    )
+    dialling_config(folder, ServerVerifier { trust, hosts })
 }
 
 /// Builds the configuration for HTTP/2 connections to a broker.

@@ -10,6 +10,10 @@ use yasna::{ASN1Result, Tag, parse_der};
 
 const BASIC_CONSTRAINTS: [u64; 4] = [2, 5, 29, 19];
 const KEY_USAGE: [u64; 4] = [2, 5, 29, 15];
+const ALTERNATIVE_NAMES: [u64; 4] = [2, 5, 29, 17];
+const COMMON_NAME: [u64; 4] = [2, 5, 4, 3];
+/// The first byte of an alternative name that is a DNS name.
+const DNS_NAME: u8 = 0x82;
 /// The bit `keyCertSign` in the first byte of a key usage.
 const KEY_CERT_SIGN: u8 = 0x04;
 
@@ -74,6 +78,29 @@ impl Fields {
         let curve = parse_der(items(algorithm).ok()?.get(1)?, |curve| curve.read_oid()).ok()?;
         let (point, _) = parse_der(point, |point| point.read_bitvec_bytes()).ok()?;
         Some((curve.components().clone(), point))
+    }
+
+    /// Returns the subject's last common name, unless the certificate has DNS names.
+    pub(crate) fn sole_host(&self) -> Option<String> {
+        let others = self
+            .extension(ALTERNATIVE_NAMES)
+            .map_or(Ok(Vec::new()), |names| items(&names));
+        if others.ok()?.iter().any(|name| name.first() == Some(&DNS_NAME)) {
+            return None;
+        }
+        let sets = items(&self.subject).ok()?.into_iter();
+        let pairs =
+            sets.filter_map(|set| parse_der(&set, |all| all.collect_set_of(|one| one.read_der())).ok());
+        pairs.flatten().rev().find_map(|pair| {
+            let [kind, value] = &items(&pair).ok()?[..] else {
+                return None;
+            };
+            let (kind, value) = (
+                parse_der(kind, |id| id.read_oid()).ok()?,
+                parse_der(value, |any| any.read_tagged_der()).ok()?,
+            );
+            (*kind.components() == COMMON_NAME).then(|| String::from_utf8_lossy(value.value()).into_owned())
+        })
     }
 
     fn extension(&self, id: [u64; 4]) -> Option<Vec<u8>> {

@@ -43,6 +43,7 @@ pub use hooked::{HookedStream, ReadHook};
 #[cfg(feature = "issue")]
 pub use issue::{Authority, CA_KEY_FILE, PREVIOUS_FILE, Validity};
 pub use stream::Stream;
+pub use trust::HostCheck;
 
 #[cfg(test)]
 mod tests;

@@ -92,8 +92,30 @@ impl Trust {
 #[derive(Debug)]
 pub(crate) struct ServerVerifier {
     pub(crate) trust: Arc<Trust>,
-    /// False between brokers, which check the holder instead.
-    pub(crate) checks_host: bool,
+    pub(crate) hosts: HostCheck,
+}
+
+/// The way in which a server's certificate must name the host that was dialled.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum HostCheck {
+    AlternativeNames,
+    /// Also by its common name, if it has no DNS names. Java and OpenSSL allow that.
+    OrCommonName,
+    /// Not at all. Brokers check each other's holder instead.
+    None,
+}
+
+fn has_common_name(own: &CertificateDer<'_>, host: &ServerName<'_>) -> bool {
+    let (ServerName::DnsName(host), Some(name)) = (host, Fields::of(own).and_then(|own| own.sole_host()))
+    else {
+        return false;
+    };
+    let host = host.as_ref();
+    let (name, host) = match (name.strip_prefix("*."), host.split_once('.')) {
+        (Some(domain), Some((_, own))) => (domain, own),
+        _ => (name.as_str(), host),
+    };
+    name.eq_ignore_ascii_case(host)
 }
 
 impl ServerCertVerifier for ServerVerifier {
@@ -106,7 +128,12 @@ impl ServerCertVerifier for ServerVerifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         self.trust.verify_server(own, intermediates, now)?;
-        if self.checks_host {
+        let is_excused = match self.hosts {
+            HostCheck::AlternativeNames => false,
+            HostCheck::OrCommonName => has_common_name(own, host),
+            HostCheck::None => true,
+        };
+        if !is_excused {
             verify_server_name(&ParsedCertificate::try_from(own)?, host)?;
         }
         Ok(ServerCertVerified::assertion())

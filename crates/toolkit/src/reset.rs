@@ -229,7 +229,7 @@ impl Reset {
         )
     }
 
-    /// Returns the offsets for `commit_copied_offsets`, unless they skip too many records.
+    /// Returns the offsets for `commit_offsets_by_id`, unless they skip too many records.
     pub fn offsets(
         &self,
         limit: SkipLimit,

@@ -28,7 +28,7 @@ const PACE: Duration = Duration::from_millis(100);
 const RIGHTS: [(&str, &str); 3] = [
     ("alter,describe", "cluster"),
     ("create,read,write,alter,alter-configs", "topic:mirrored"),
-    ("read", "group:mirrored"),
+    ("read,delete", "group:mirrored"),
 ];
 
 /// The key and value at each partition and offset.

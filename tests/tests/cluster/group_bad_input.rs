@@ -157,6 +157,7 @@ fn offset(partition: u32, offset: u64, metadata: usize) -> v1::OffsetToCommit {
         leader_epoch: None,
         metadata: "m".repeat(metadata),
         topic_id: None,
+        ..Default::default()
     }
 }
 

@@ -281,6 +281,7 @@ impl Scene {
             leader_epoch: None,
             metadata: String::new(),
             topic_id: None,
+            ..Default::default()
         };
         let request = v1::CommitRequest {
             group_id: GROUP.to_owned(),

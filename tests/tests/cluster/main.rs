@@ -21,6 +21,7 @@ mod hanging_disk;
 mod log_volume;
 mod logging;
 mod mirror;
+mod mirror_sources;
 mod moves;
 mod one_way;
 mod parked;

@@ -196,11 +196,6 @@ async fn schemas_arrive_with_their_ids_before_their_records() -> Result<()> {
 async fn restart_follows_the_sources_policy_and_keeps_a_moved_groups_rewind() -> Result<()> {
     let pair = Pair::start().await?;
     let (old, new) = (&pair.old, &pair.new);
-    let reset = |at: &Program, group: &str, to: u64| {
-        at.ok(&words(&format!(
-            "group reset-offsets {group} --topic orders --to-offset {to} --execute --allow-skip all"
-        )))
-    };
     reset(old, "moved", 3)?;
     reset(old, "staying", 1)?;
     let mut mirror = pair.mirror(&[])?;
@@ -273,5 +268,80 @@ async fn promotion_names_groups_that_would_miss_records() -> Result<()> {
     ensure!(refusal.contains("group lagging has not read"), "{refusal}");
     let warnings = stderr(&new.run(&words("mirror promote old --accept-loss"))?);
     ensure!(warnings.contains("group rehearsed: it is further"), "{warnings}");
+    Ok(())
+}
+
+fn reset(at: &Program, group: &str, to: u64) -> Result<()> {
+    let line =
+        format!("group reset-offsets {group} --topic orders --to-offset {to} --execute --allow-skip all");
+    at.ok(&words(&line)).map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn groups_follow_the_source_until_they_are_taken_over() -> Result<()> {
+    let pair = Pair::start().await?;
+    let (old, new) = (&pair.old, &pair.new);
+    for group in ["moved", "set", "deleted", "unseen", "draining", "rewound"] {
+        reset(old, group, 1)?;
+    }
+    let mut mirror = pair.mirror(&[])?;
+    pair.until_shown("mirror status -o json", r#""copied_groups":6"#)
+        .await?;
+    mirror.kill().await?;
+    reset(new, "set", 2)?;
+    old.ok(&words("group delete unseen --yes"))?;
+    reset(old, "set", 4)?;
+    reset(old, "rewound", 0)?;
+    let _mirror = pair.mirror(&[])?;
+    assert_eq!(new.ok(&words("consume orders --group moved --records 1"))?, "b\n");
+    new.ok(&words("mirror promote old"))?;
+    reset(old, "draining", 3)?;
+    old.ok(&words("group delete deleted --yes"))?;
+    reset(old, "moved", 4)?;
+    pair.until_shown("mirror status -o json", "group moved: it has moved")
+        .await?;
+    pair.until_shown("mirror status -o json", r#""copied_groups":2"#)
+        .await?;
+    let listed = new.ok(&words("group list"))?;
+    ensure!(
+        !listed.contains("deleted") && !listed.contains("unseen"),
+        "{listed}"
+    );
+    for (group, next) in [
+        ("moved", "c\n"),
+        ("set", "c\n"),
+        ("draining", "d\n"),
+        ("rewound", "a\n"),
+    ] {
+        assert_eq!(
+            new.ok(&words(&format!("consume orders --group {group} --records 1")))?,
+            next,
+            "{group}"
+        );
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn trims_of_the_source_wait_for_a_group_that_has_moved() -> Result<()> {
+    let pair = Pair::start().await?;
+    let (old, new, _mirror) = (&pair.old, &pair.new, pair.mirror(&[])?);
+    pair.until_equal("orders").await?;
+    assert_eq!(
+        new.ok(&words(
+            "consume orders --group moved --from beginning --records 1"
+        ))?,
+        "a\n"
+    );
+    old.ok(&words("topic trim orders --to end --yes"))?;
+    wait::until("a trim up to the group's offset", TIMEOUT, async || {
+        ensure!(!records(new, "orders")?.starts_with("0 "), "nothing is trimmed");
+        Ok(())
+    })
+    .await?;
+    assert_eq!(
+        new.ok(&words("consume orders --group moved --until-end"))?,
+        "b\nc\nd\n"
+    );
     Ok(())
 }

@@ -124,6 +124,7 @@ fn mirror_to(name: String, mirror: &Mirror, now_ms: i64) -> v1::Mirror {
             watch_number: report.watch_number,
             unsettled: report.unsettled.clone(),
             copies_schemas: report.copies_schemas,
+            group_count: report.group_count,
         }),
         silence_ms: age(mirror.reported_ms),
         watch: Some(v1::MirrorWatch {
@@ -147,6 +148,7 @@ fn report_from(report: v1::MirrorReport, now_ms: i64) -> Report {
         watch_number: report.watch_number,
         unsettled: report.unsettled,
         copies_schemas: report.copies_schemas,
+        group_count: report.group_count,
     }
 }
 

@@ -96,8 +96,9 @@ pub(crate) fn offsets_to_commit(offsets: Vec<v1::OffsetToCommit>) -> Result<Vec<
             topic: offset.topic.parse().map_err(bad)?,
             topic_id: topic_id(offset.topic_id.as_deref())?,
             partition: PartitionIndex(offset.partition),
-            offset: Some(Offset(offset.offset)),
+            offset: (offset.copy() != v1::OffsetCopy::Delete).then_some(Offset(offset.offset)),
             is_beginning: false,
+            is_copy: offset.copy() != v1::OffsetCopy::Unspecified,
             leader_epoch: offset.leader_epoch.map(LeaderEpoch),
             metadata: offset.metadata,
         })
@@ -127,6 +128,7 @@ pub(super) fn committed(found: NamedOffset) -> v1::CommittedOffset {
         leader_epoch: committed.leader_epoch.map(|epoch| epoch.0),
         metadata: committed.metadata,
         committed_ms: committed.committed_ms,
+        is_copy: committed.is_copy,
     }
 }
 

@@ -195,6 +195,7 @@ impl Rig {
             leader_epoch: Some(1),
             metadata: "note".to_owned(),
             topic_id: None,
+            ..Default::default()
         };
         let request = v1::CommitRequest {
             group_id: GROUP.to_owned(),
@@ -687,6 +688,7 @@ async fn commit_much(rig: &Rig, partitions: u32) {
             offset: u64::from(partition),
             leader_epoch: None,
             metadata: "m".repeat(1000),
+            ..Default::default()
         };
         let request = v1::CommitRequest {
             group_id: GROUP.to_owned(),

@@ -297,6 +297,7 @@ fn offset(value: &CommittedOffset) -> stored::OffsetsCommit {
     stored::OffsetsCommit {
         offset: value.offset.0,
         is_beginning: value.is_beginning,
+        is_copy: value.is_copy,
         leader_epoch: value.leader_epoch.map(|epoch| epoch.0),
         metadata: value.metadata.clone(),
         committed_ms: value.committed_ms,
@@ -309,6 +310,7 @@ fn read_offset(value: stored::OffsetsCommit) -> CommittedOffset {
     CommittedOffset {
         offset: Offset(value.offset),
         is_beginning: value.is_beginning,
+        is_copy: value.is_copy,
         leader_epoch: value.leader_epoch.map(LeaderEpoch),
         metadata: value.metadata,
         committed_ms: value.committed_ms,

@@ -155,6 +155,7 @@ fn offset_to_commit(offset: u64) -> OffsetToCommit {
         partition: PartitionIndex(0),
         offset: Some(Offset(offset)),
         is_beginning: false,
+        is_copy: false,
         leader_epoch: None,
         metadata: String::new(),
     }

@@ -7,10 +7,14 @@ use tidelog_fair::Party;
 use tidelog_record::BatchView;
 use tidelog_types::advice::Explanation;
 use tidelog_types::{ErrorCode, LeaderEpoch, Offset, Refusal, SkipReason};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::partition::Partition;
 use super::state::Acknowledgement;
+
+/// Time for which a mirror's trim waits for the answer of queues and groups.
+const ANSWER_PATIENCE: Duration = Duration::from_secs(1);
+const ANSWER_POLL: Duration = Duration::from_millis(10);
 
 /// Result of deleting records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -55,21 +59,32 @@ impl Partition {
         })
     }
 
-    /// Deletes the records below `until` that no queue holds. If a queue holds the topic, one call
-    /// asks it, and a later call deletes.
+    /// Deletes the records below `until` that no queue or group holds. If their answer is late, a
+    /// later call deletes.
     pub(crate) async fn delete_unheld(
         self: &Arc<Self>,
         until: Offset,
         timeout: Duration,
     ) -> Result<(), Refusal> {
         let (until, epoch) = self.deletable(None, Some(until))?;
-        let done = {
-            let holds = &self.context.retention.holds;
+        let (holds, began) = (&self.context.retention.holds, Instant::now());
+        let groups = holds.demand_on(self.id()).map(|demand| (demand.pressure, until));
+        let delete = || {
             let mut answers = holds.answers.lock();
-            let kept = holds.lowest_needed(&mut answers, self.id(), epoch, (until, None));
-            self.delete_below(epoch, kept.min(until))?
+            let kept = holds.lowest_needed(&mut answers, self.id(), epoch, (until, groups));
+            self.delete_below(epoch, kept.min(until))
         };
-        self.until_deleted(done, Instant::now() + timeout, timeout).await
+        let is_open = || holds.answers.lock().is_open(self.id());
+        let mut done = delete()?;
+        if is_open() {
+            while is_open() && began.elapsed() < ANSWER_PATIENCE {
+                sleep(ANSWER_POLL).await;
+            }
+            if !is_open() {
+                done = delete()?;
+            }
+        }
+        self.until_deleted(done, began + timeout, timeout).await
     }
 
     async fn until_deleted(

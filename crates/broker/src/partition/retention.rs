@@ -53,6 +53,7 @@ const RETRY_MS: i64 = 10_000;
 const REST_MS: i64 = 50_000;
 /// Minimum interval between log lines about deletions.
 const LOG_INTERVAL: Duration = Duration::from_mins(1);
+const TRIM_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Deletions that have not been logged yet.
 #[derive(Default)]
@@ -228,9 +229,23 @@ impl ReplicaManager {
         let ids: Vec<_> = pressed.keys().copied().collect();
         *holds.pressed.lock() = pressed;
         for id in ids {
-            let held = holds.held.lock().get(&id).copied();
-            if let Some((until, _)) = held {
-                self.check_soon(id, until);
+            let Some((until, _)) = holds.held.lock().get(&id).copied() else {
+                continue;
+            };
+            let is_mirrored = |image: Arc<ClusterImage>| {
+                image
+                    .topic(id.topic_id)
+                    .is_some_and(|topic| topic.configs.mirror().is_some())
+            };
+            match self
+                .partition(id)
+                .filter(|_| holds.image().is_some_and(is_mirrored))
+            {
+                // A mirror that a full disk has stopped repeats no trim. The next round tries again.
+                Some(own) => drop(tokio::spawn(async move {
+                    own.delete_unheld(until, TRIM_TIMEOUT).await
+                })),
+                None => self.check_soon(id, until),
             }
         }
     }

@@ -77,6 +77,7 @@ pub(super) fn commit_request(
         offset: offset.offset,
         leader_epoch: offset.leader_epoch,
         metadata: offset.metadata,
+        ..Default::default()
     };
     v1::CommitRequest {
         group_id: group.to_owned(),

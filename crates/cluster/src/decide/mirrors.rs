@@ -44,6 +44,11 @@ pub(super) fn alter(image: &ClusterImage, AlterMirror { name, now_ms, edit }: &A
             Mirror {
                 report: Report {
                     round_ms: report.round_ms.or(old.report.round_ms),
+                    group_count: if image.feature_level >= crate::level::SEVENTH {
+                        report.group_count
+                    } else {
+                        0
+                    },
                     ..report.clone()
                 },
                 reported_ms: *now_ms,

@@ -133,7 +133,7 @@ pub(super) async fn set(
                 .with_detail("skipped", refused.skipped)
         })?;
         session
-            .change(async move |admin| admin.tools().commit_copied_offsets(&name, offsets).await)
+            .change(async move |admin| admin.tools().commit_offsets_by_id(&name, offsets).await)
             .await?;
     }
     let rows = reset.partitions.iter().map(|(partition, new)| {

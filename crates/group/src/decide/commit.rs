@@ -48,6 +48,7 @@ pub(super) fn decide(
     };
     let checked = check_sizes(offsets)
         .and_then(|()| permit.map_or(Ok(()), |permit| transaction::check_permit(context, permit)))
+        .and_then(|()| check_copies(context, group, offsets))
         .and_then(|()| may_commit())
         .and_then(|()| check_group_count(context, group, offsets))
         .and_then(|()| {
@@ -77,6 +78,7 @@ pub(super) fn decide(
                 let value = wanted.offset.map(|offset| CommittedOffset {
                     offset,
                     is_beginning: wanted.is_beginning,
+                    is_copy: wanted.is_copy,
                     leader_epoch: wanted.leader_epoch,
                     metadata: wanted.metadata.clone(),
                     committed_ms: context.now.wall_ms,
@@ -117,6 +119,25 @@ pub(super) fn decide(
         classic: renewed,
         ..reply(request, records, Ok(failures))
     }
+}
+
+/// Refuses a mirror's offsets for a group that a member or another commit has taken over.
+fn check_copies(context: Context<'_>, group: &GroupId, offsets: &[OffsetToCommit]) -> Result<(), Refusal> {
+    let Context { topics, state, .. } = context;
+    if !offsets.iter().any(|one| one.is_copy) {
+        return Ok(());
+    }
+    if !topics.has_positions {
+        let text = "copying a group's offsets needs feature level 7";
+        return Err(Refusal::new(ErrorCode::UnsupportedVersion, text).with_advice("finish the upgrade"));
+    }
+    let had_members = state.group(group).is_some_and(|known| known.value().epoch.0 > 0);
+    if had_members || state.offsets(group).any(|(_, offset)| !offset.is_copy) {
+        let text = format!("group {group} is in use at this cluster, so no offsets are copied to it");
+        return Err(Refusal::new(ErrorCode::PolicyViolation, text)
+            .with_advice("delete it, if it should follow the source again"));
+    }
+    Ok(())
 }
 
 /// Commits a tool's offsets, and counts the records that they pass.

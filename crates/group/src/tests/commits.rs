@@ -314,3 +314,32 @@ fn groups_are_listed_in_pages() {
     assert_eq!(ids, ["g0", "g1", "g2", "g3", "g4"]);
     assert_eq!((rest[0].phase, rest[0].member_count), (GroupPhase::Stable, 1));
 }
+
+#[test]
+fn first_member_or_own_commit_ends_the_copying_for_good() {
+    for is_member in [true, false] {
+        let (mut bench, mut known) = (Bench::new(&[2]), Topics::clone(&topics(&[2])));
+        known.has_positions = true;
+        bench.show(known);
+        let copy = |bench: &mut Bench, offset| {
+            let offsets = vec![OffsetToCommit {
+                is_copy: true,
+                ..to_commit("t1", None, 0, offset)
+            }];
+            refusal(&bench.commit_all(None, offsets))
+        };
+        assert_eq!([copy(&mut bench, 9), copy(&mut bench, 5)], [None, None]);
+        if is_member {
+            bench.join(1, join(1));
+            bench.run(Command::Leave {
+                stream: StreamId(1),
+                keep_instance: false,
+            });
+        } else {
+            bench.commit(None, &[("t1", 1, 0)]);
+        }
+        bench.fail_over();
+        assert_eq!(copy(&mut bench, 7), Some(ErrorCode::PolicyViolation));
+        assert_eq!(bench.committed(p(1, 0)), Some(5));
+    }
+}

@@ -280,6 +280,7 @@ pub(crate) fn to_commit(topic: &str, id: Option<u8>, partition: u32, offset: u64
         partition: PartitionIndex(partition),
         offset: Some(Offset(offset)),
         is_beginning: false,
+        is_copy: false,
         leader_epoch: None,
         metadata: String::new(),
     }

@@ -160,6 +160,7 @@ fn report_to(report: &Report) -> pb::MirrorReportRecord {
         watch_number: report.watch_number,
         unsettled: report.unsettled.clone(),
         copies_schemas: report.copies_schemas,
+        group_count: report.group_count,
     }
 }
 
@@ -173,6 +174,7 @@ fn report_from(record: pb::MirrorReportRecord) -> Report {
         watch_number: record.watch_number,
         unsettled: record.unsettled,
         copies_schemas: record.copies_schemas,
+        group_count: record.group_count,
     }
 }
 
@@ -208,6 +210,7 @@ mod tests {
             watch_number: 5,
             unsettled: Some("busy".to_owned()),
             copies_schemas: true,
+            group_count: 7,
         };
         let mirror = Mirror {
             source_cluster: "kafka".to_owned(),

@@ -7,8 +7,8 @@ use tidelog_toolkit::admin::AdminExt as _;
 use tidelog_types::{GroupId, UserName};
 
 use super::finding::{Remarks, Severity};
-use crate::source::{Acl, Configs, Group, Source};
-use crate::topics::Selection;
+use crate::source::{Acl, Configs, Group, Metadata, Source};
+use crate::topics::{HIDDEN_GROUPS, Selection};
 
 /// Kafka's operations from the number 2 on. Tidelog has none for the brokers' own actions.
 const OPERATIONS: [&str; 11] = [
@@ -25,7 +25,14 @@ const OPERATIONS: [&str; 11] = [
     "idempotent-write",
 ];
 
-pub(super) async fn check(admin: &Admin, source: &mut Source, selection: &Selection, all: &mut Remarks) {
+pub(super) async fn check(
+    (admin, source): (&Admin, &mut Source),
+    (metadata, selection): (&Metadata, &Selection),
+    all: &mut Remarks,
+) {
+    if !metadata.shows_all_groups && selection.group_names().is_none() {
+        all.add(Severity::Blocks, "groups", HIDDEN_GROUPS.0, HIDDEN_GROUPS.1);
+    }
     let groups = all.seen("groups", source.groups().await).unwrap_or_default();
     let queues = all.seen("Tidelog's queues", admin.tools().list_queues(None).await);
     let queues: BTreeSet<_> = queues.into_iter().flatten().map(|queue| queue.name).collect();

@@ -23,10 +23,10 @@ pub async fn check(
     selection: &Selection,
     show: impl Fn(&str),
 ) -> Result<Vec<Remark>> {
-    let (metadata, mut all) = (source.metadata().await?, Remarks::default());
+    let (metadata, mut all) = (source.metadata(true).await?, Remarks::default());
     topics::check((admin, &mut source), (&metadata, selection), &mut all, &show).await?;
     show("reading groups, configs and rights");
-    cluster::check(admin, &mut source, selection, &mut all).await;
+    cluster::check((admin, &mut source), (&metadata, selection), &mut all).await;
     all.add(
         Severity::Unseen,
         "clients",

@@ -99,7 +99,7 @@ async fn configs(
     let mut left_out = BTreeMap::<_, Vec<_>>::new();
     for (name, topic) in topics
         .iter()
-        .filter(|(name, topic)| copies.get(*name) != Some(&topic.id))
+        .filter(|(name, topic)| !copies.get(*name).is_some_and(|known| topic.is(*known)))
     {
         let Some(configs) = found
             .get(name.as_str())
@@ -195,18 +195,17 @@ async fn records(source: &mut Source, places: &[Place], all: &mut Remarks, show:
         }
         let first = async {
             let range = range?;
-            let fetched = source
-                .fetch(&place.leader.address, &[(place.clone(), range.start)], 1)
-                .await?;
-            fetched
-                .into_iter()
-                .next()
-                .transpose()
-                .map(|fetched| (fetched.unwrap_or_default(), range))
+            let wanted = [(place.clone(), range.start)];
+            loop {
+                if let Some(fetched) = source.fetch(&place.leader.address, &wanted, 1).await?.pop() {
+                    return fetched.map(|fetched| (fetched, range));
+                }
+                show("waiting for the source's quota");
+            }
         };
         match all
             .seen(partition, first.await)
-            .map(|(fetched, range)| rewrite(fetched, &range))
+            .map(|(fetched, range)| rewrite(fetched, &range, true))
         {
             Some(Ok(_)) => continue,
             Some(Err(error)) => all.add(Severity::Blocks, partition, format!("{error:#}"), cure),

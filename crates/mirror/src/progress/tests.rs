@@ -11,6 +11,8 @@ struct World {
     source: Range<u64>,
     /// The first offset of an open transaction.
     open: Option<u64>,
+    /// The number of offsets at the end that no fetch returns.
+    hidden: u64,
     copy: Stretch,
     own: Progress,
     fetched: Option<Stretch>,
@@ -32,6 +34,7 @@ impl World {
         let mut world = Self {
             source,
             open: None,
+            hidden: 0,
             copy: Stretch::at(0),
             own: progress(now),
             fetched: None,
@@ -59,7 +62,7 @@ impl World {
             return Err(SourceError::Refusal("Fetch", 1));
         }
         let stable = self.open.unwrap_or(self.source.end);
-        let bases = (from / 3 * 3..stable).step_by(3).take(2);
+        let bases = (from / 3 * 3..stable - self.hidden).step_by(3).take(2);
         Ok(FetchResult {
             end: self.source.end,
             stable,
@@ -179,4 +182,21 @@ fn source_that_has_lost_its_tail_is_reported() {
     world.round();
     assert!(world.run(30).contains(DIVERGED));
     assert!(!world.own.has_reached(6));
+}
+
+#[test]
+fn hidden_last_batch_is_passed_only_at_a_source_that_hides_it() {
+    for hides in [false, true] {
+        let mut world = World::new(0..9);
+        (world.hidden, world.own.hides_last_batch, world.own.is_compacted) = (3, hides, true);
+        world.run(4);
+        assert_eq!(world.copy.end, 6);
+        assert_eq!(world.run(30).is_empty(), hides);
+        world.own.enter(Phase::Probe);
+        world.run(30);
+        assert_eq!(
+            (world.own.has_reached(9), world.offsets()),
+            (hides, vec![0, 2, 3, 5])
+        );
+    }
 }

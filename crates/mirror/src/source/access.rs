@@ -5,8 +5,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result, bail, ensure};
+use java_properties::PropertiesIter;
 use regex::Regex;
-use tidelog_tls::ClientCerts;
+use tidelog_tls::{ClientCerts, HostCheck, Identity};
 
 const JAAS: &str = "sasl.jaas.config";
 
@@ -30,7 +31,7 @@ pub(super) enum Secret {
 impl Access {
     /// Reads the properties of a Java client or of librdkafka. `certs` is a folder for TLS.
     pub fn new(properties: &str, certs: Option<&Path>) -> Result<Self> {
-        let all = parse(properties);
+        let all = parse(properties)?;
         let get = |name: &str| all.get(name).map(String::as_str);
         let protocol = get("security.protocol")
             .unwrap_or("PLAINTEXT")
@@ -43,11 +44,21 @@ impl Access {
         );
         ensure!(
             certs.is_some() || !protocol.ends_with("SSL"),
-            "security.protocol requires TLS, but the ssl.* properties are not read; give --from-certs a folder with \
+            "security.protocol requires TLS, but key stores are not read; give --from-certs a folder with \
              ca.crt, and with tls.crt and tls.key if the source requires a certificate"
         );
-        let certs = certs.map(ClientCerts::load).transpose()?.map(Arc::new);
+        let hosts = match get("ssl.endpoint.identification.algorithm") {
+            Some("" | "none") => HostCheck::None,
+            _ => HostCheck::OrCommonName,
+        };
+        let load = |folder| ClientCerts::load_for(folder, Identity::Shown, hosts);
+        let certs = certs.map(load).transpose()?.map(Arc::new);
         if !protocol.starts_with("SASL") {
+            if let Some(name) = all.keys().find(|name| name.starts_with("sasl.")) {
+                bail!(
+                    "{name} would go unused; set security.protocol to SASL_SSL or SASL_PLAINTEXT, or remove it"
+                );
+            }
             return Ok(Self { certs, login: None });
         }
         let mechanism = get("sasl.mechanism")
@@ -81,59 +92,28 @@ impl Access {
     }
 }
 
-fn parse(text: &str) -> BTreeMap<String, String> {
-    let (mut all, mut whole) = (BTreeMap::new(), String::new());
-    for line in text
-        .trim_start_matches('\u{feff}')
-        .lines()
-        .map(str::trim)
-        .chain([""])
-    {
-        if whole.is_empty() && line.starts_with(['#', '!']) {
-            continue;
-        }
-        whole.push_str(line);
-        if (line.len() - line.trim_end_matches('\\').len()) % 2 == 1 {
-            whole.pop();
-        } else if let Some((name, value)) = std::mem::take(&mut whole).split_once(['=', ':', ' ', '\t']) {
-            let value = value.trim_start();
-            let value = value.strip_prefix(['=', ':']).unwrap_or(value).trim();
-            // Only Java has escapes, and only Java has this property.
-            all.insert(
-                name.to_owned(),
-                if name == JAAS {
-                    unescaped(value)
-                } else {
-                    value.to_owned()
-                },
-            );
-        }
-    }
-    all
+fn parse(text: &str) -> Result<BTreeMap<String, String>> {
+    let (text, mut all) = (text.trim_start_matches('\u{feff}'), BTreeMap::new());
+    PropertiesIter::new_with_encoding(text.as_bytes(), encoding_rs::UTF_8)
+        .read_into(|name, value| drop(all.insert(name, value.trim().to_owned())))
+        .context("the properties are malformed")?;
+    // Only librdkafka has these, and its files have no escapes.
+    let raw = text.split(['\r', '\n']).filter_map(|line| line.split_once('='));
+    let own = raw.filter(|(name, _)| ["sasl.username", "sasl.password"].contains(&name.trim()));
+    all.extend(own.map(|(name, value)| (name.trim().to_owned(), value.trim().to_owned())));
+    Ok(all)
 }
 
-fn unescaped(text: &str) -> String {
-    let mut all = text.chars();
-    let next = || match (all.next()?, all.as_str().get(1..5)) {
-        ('\\', Some(digits)) if all.as_str().starts_with('u') => {
-            all.nth(4);
-            char::from_u32(u32::from_str_radix(digits, 16).ok()?)
-        }
-        ('\\', _) => all.next(),
-        (one, _) => Some(one),
-    };
-    std::iter::from_fn(next).collect()
-}
-
+/// Returns an option of a login module. Comments and the values of other options are passed over.
 fn jaas_option(config: &str, name: &str) -> Option<String> {
-    let pattern = format!(r#"\s{name}\s*=\s*(?:"((?:\\.|[^"\\])*)"|'((?:\\.|[^'\\])*)'|([^\s;]+))"#);
-    let found = Regex::new(&pattern).ok()?.captures(config)?;
-    found
-        .iter()
-        .skip(1)
-        .flatten()
-        .next()
-        .map(|value| unescaped(value.as_str()))
+    let value = r#"(?:"((?:\\.|[^"\\])*)"|'((?:\\.|[^'\\])*)'|([^\s;/]+))"#;
+    let pattern = Regex::new(&format!(r"(?s:/\*.*?\*/)|//.*|([\w.-]+)\s*=\s*{value}")).ok()?;
+    let options = pattern.captures_iter(config);
+    let found = options
+        .filter(|found| found.get(1).is_some_and(|key| key.as_str() == name))
+        .last()?;
+    let value = found.iter().skip(2).flatten().next()?.as_str();
+    Some(Regex::new(r"\\(.)").ok()?.replace_all(value, "$1").into_owned())
 }
 
 #[cfg(test)]
@@ -146,12 +126,20 @@ mod tests {
                     sasl.jaas.config=a.PlainLoginModule required \\\r\n  username='ada' \\\r\n  password=\"a b=c\";";
         let native =
             "security.protocol=sasl_plaintext\nsasl.mechanisms=PLAIN\nsasl.username=ada\nsasl.password=a b=c";
-        for text in [java, native] {
+        let odd = "security.protocol=SASL_PLAINTEXT\rsasl.mechanism=PLAIN\rsasl.jaas.config=a.Plain required \\\r  \
+                   /* password=\"old\" */ note=\" username=eve \" username=\"a\\\r  da\" password=\"a b\\u003dc\"; // username=bob";
+        for text in [java, native, odd] {
             let login = Access::new(text, None).unwrap().login;
             assert!(
                 matches!(login, Some((_, Secret::Password { user, password })) if user == "ada" && password == "a b=c")
             );
         }
+    }
+
+    #[test]
+    fn login_that_would_go_unused_is_refused() {
+        let error = Access::new("sasl.mechanism=PLAIN", None).err().unwrap();
+        assert!(error.to_string().contains("security.protocol"));
     }
 
     #[test]

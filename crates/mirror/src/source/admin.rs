@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tidelog_types::TopicPartition;
 
 use super::client::Source;
-use super::connection::{Result, accepted};
+use super::connection::{Result, SourceError, accepted};
 use super::logs::by_partition;
 use super::wire::{Api, Reader, Writer};
 
@@ -20,6 +20,7 @@ const SIZES: Api = Api::classic("DescribeLogDirs", 35, 1);
 const ACLS: Api = Api::classic("DescribeAcls", 29, 1);
 const USERS: Api = Api::flexible("DescribeUserScramCredentials", 50, 0);
 const QUOTAS: Api = Api::classic("DescribeClientQuotas", 48, 0);
+const NOT_COORDINATOR: i16 = 16;
 const SECURITY_DISABLED: i16 = 54;
 /// Maximum number of the resources of one request for configs.
 const MAX_RESOURCES: usize = 500;
@@ -158,6 +159,23 @@ impl Source {
         Ok(all)
     }
 
+    /// Asks each broker until the group's coordinator responds. Only that one can say that a group
+    /// has no offsets.
+    pub(crate) async fn offsets_by_name(&mut self, name: &str) -> Result<Vec<(TopicPartition, u64, String)>> {
+        for coordinator in self.brokers.clone().into_values() {
+            let group = Group {
+                name: name.to_owned(),
+                coordinator,
+                ..Group::default()
+            };
+            match self.group_offsets(&group).await {
+                Err(SourceError::Refusal(_, NOT_COORDINATOR)) => {}
+                result => return result,
+            }
+        }
+        Err(SourceError::Refusal(OFFSETS.name, NOT_COORDINATOR))
+    }
+
     /// Returns the bytes of each partition's largest replica.
     pub(crate) async fn sizes(&mut self) -> Result<BTreeMap<TopicPartition, u64>> {
         let mut all = BTreeMap::<_, u64>::new();
@@ -209,7 +227,8 @@ impl Source {
     /// Returns the names that have a SCRAM password.
     pub(crate) async fn users(&mut self) -> Result<Vec<String>> {
         let mut request = Writer::new(USERS);
-        request.null_list();
+        // Both mean all users, but Kafka 4.4 does not respond when it refuses a null list.
+        request.count(0);
         let user = |one: &mut Reader| {
             (
                 one.text(),

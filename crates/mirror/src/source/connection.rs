@@ -24,6 +24,8 @@ pub(crate) enum SourceError {
     Connection(String),
     #[error("the source's response to {0} is malformed, or has more than 40 MiB")]
     Malformed(&'static str),
+    #[error("the source has left the partition out of its response")]
+    Absent,
     #[error("the source does not serve {0} in the version that the mirror needs; Kafka 2.8 and later do")]
     Unsupported(&'static str),
     #[error("the source refuses {0} with {name}", name = code_name(*.1))]

@@ -2,18 +2,23 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use tidelog_types::{PartitionIndex, TopicId, TopicPartition};
+use tokio::time::{Instant, sleep_until};
 
-use super::client::{Leader, Source};
+use super::client::Source;
 use super::connection::{Result, SourceError, accepted};
+use super::views::Leader;
 use super::wire::{Api, Reader, Writer};
 
 /// Version 13 names topics by their ids, so it never reads a new topic of the same name.
 const FETCH: [Api; 2] = [Api::flexible("Fetch", 1, 13), Api::flexible("Fetch", 1, 12)];
 const LIST_OFFSETS: Api = Api::classic("ListOffsets", 2, 5);
 const MAX_WAIT_MS: i32 = 250;
+/// Maximum time for which a throttled client waits before it asks again.
+const MAX_THROTTLE: Duration = Duration::from_mins(5);
 /// Maximum offset. It limits the batches that fill a gap.
 const MAX_OFFSET: u64 = 1 << 48;
 
@@ -50,7 +55,8 @@ fn offset(api: Api, number: i64) -> Result<u64> {
 }
 
 impl Source {
-    /// Reads committed records at one broker, from these offsets on. Returns one result for each.
+    /// Reads committed records at one broker, from these offsets on. Returns one result for each,
+    /// or none if the source has throttled the fetch (KIP-219). The next one then waits.
     /// Only the first partition with records may exceed `max_bytes`.
     pub(crate) async fn fetch(
         &mut self,
@@ -58,7 +64,15 @@ impl Source {
         wanted: &[(Place, u64)],
         max_bytes: usize,
     ) -> Result<Vec<Result<FetchResult>>> {
-        let api = self.best(address, FETCH).await?;
+        if let Some(until) = self.muted_until.take() {
+            sleep_until(until).await;
+        }
+        let lacks_id = wanted.iter().any(|(place, _)| place.topic_id.0.is_nil());
+        let api = if lacks_id {
+            FETCH[1]
+        } else {
+            self.best(address, FETCH).await?
+        };
         let name = |place: &Place| match api.version {
             12 => place.partition.topic.as_str().as_bytes().to_vec(),
             _ => place.topic_id.as_bytes().to_vec(),
@@ -97,7 +111,7 @@ impl Source {
         }
         request.count(0).text("");
         let read = |response: &mut Reader| {
-            let (code, mut all) = (response.skip(4).i16(), BTreeMap::new());
+            let (throttle_ms, code, mut all) = (response.i32(), response.i16(), BTreeMap::new());
             response.skip(4).list(|topic| {
                 let name = match api.version {
                     12 => topic.text().into_bytes(),
@@ -107,14 +121,21 @@ impl Source {
                     topic.list(|one| ((name.clone(), one.i32().cast_unsigned()), read_fetched(api, one))),
                 );
             });
-            accepted(api, code).map(|()| all)
+            accepted(api, code).map(|()| (throttle_ms, all))
         };
-        let mut all = self.call(address, request, read).await??;
+        let (throttle_ms, mut all) = self.call(address, request, read).await??;
+        if let Ok(ms @ 1..) = u64::try_from(throttle_ms) {
+            self.muted_until = Some(Instant::now() + Duration::from_millis(ms).min(MAX_THROTTLE));
+            *self.throttled_until.lock() = self.muted_until;
+            if all.is_empty() {
+                return Ok(Vec::new());
+            }
+        }
         let own = |(place, _): &(Place, u64)| all.remove(&(name(place), place.partition.partition.0));
         Ok(wanted
             .iter()
             .map(own)
-            .map(|found| found.unwrap_or_else(|| Ok(FetchResult::default())))
+            .map(|found| found.unwrap_or(Err(SourceError::Absent)))
             .collect())
     }
 

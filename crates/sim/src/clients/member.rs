@@ -599,6 +599,7 @@ impl Member {
                 partition: id.partition,
                 offset: Some(offset),
                 is_beginning: false,
+                is_copy: false,
                 leader_epoch: None,
                 metadata: metadata.clone(),
             }],

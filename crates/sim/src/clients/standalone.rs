@@ -152,6 +152,7 @@ impl StandaloneConsumer {
                     partition: partition.partition,
                     offset: Some(offset),
                     is_beginning: false,
+                    is_copy: false,
                     leader_epoch: None,
                     metadata: String::new(),
                 });

@@ -94,6 +94,7 @@ impl TransactionsConfig {
             partition: self.input().partition,
             offset: Some(offset),
             is_beginning: false,
+            is_copy: false,
             leader_epoch: None,
             metadata: String::new(),
         }

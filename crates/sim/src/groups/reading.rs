@@ -245,6 +245,7 @@ pub(super) fn to_commit(topic: &TopicName, partition: PartitionIndex, offset: Of
         partition,
         offset: Some(offset),
         is_beginning: false,
+        is_copy: false,
         leader_epoch: None,
         metadata: String::new(),
     }

@@ -279,3 +279,36 @@ fn faults_of_intermediates_are_explained() {
         assert!(problem.contains(words), "{problem}");
     }
 }
+
+#[test]
+fn common_name_names_a_host_only_on_request_and_without_dns_names() {
+    use HostCheck::{AlternativeNames, OrCommonName};
+    use rustls::client::danger::ServerCertVerifier as _;
+    use rustls::pki_types::pem::PemObject as _;
+    use rustls::pki_types::{CertificateDer, UnixTime};
+
+    let root = Pair::authority("root", None);
+    for (name, has_dns_names, hosts, host, is_taken) in [
+        ("Kafka-1.shop", false, OrCommonName, "kafka-1.shop", true),
+        ("*.shop", false, OrCommonName, "kafka-1.shop", true),
+        ("*.shop", false, OrCommonName, "a.kafka-1.shop", false),
+        ("kafka-2.shop", false, OrCommonName, "kafka-1.shop", false),
+        ("kafka-1.shop", true, OrCommonName, "kafka-1.shop", false),
+        ("kafka-1.shop", false, AlternativeNames, "kafka-1.shop", false),
+        ("other", true, HostCheck::None, "kafka-1.shop", true),
+    ] {
+        let own = Pair::new(name, Some(&root), |params| {
+            params.subject_alt_names.retain(|_| has_dns_names);
+        });
+        let files = own.folder(&[&root]);
+        let read = folder::Folder::read_with(files.path(), Identity::Shown).unwrap();
+        let trust = Arc::new(trust::Trust::new(files.path(), &read).unwrap());
+        let (own, host) = (
+            CertificateDer::from_pem_slice(own.pem.as_bytes()).unwrap(),
+            host.try_into().unwrap(),
+        );
+        let verdict =
+            trust::ServerVerifier { trust, hosts }.verify_server_cert(&own, &[], &host, &[], UnixTime::now());
+        assert_eq!(verdict.is_ok(), is_taken, "{name} for {host:?}: {verdict:?}");
+    }
+}

@@ -109,15 +109,33 @@ impl Tools<'_> {
     }
 
     /// Like [`Self::commit_group_offsets`], with metadata, and only for the topics with these ids.
-    pub async fn commit_copied_offsets(
+    pub async fn commit_offsets_by_id(
         self,
         group: &str,
         offsets: impl IntoIterator<Item = (TopicPartition, TopicId, OffsetAndMetadata)>,
     ) -> Result<()> {
-        let offsets = offsets.into_iter().map(|(partition, id, at)| v1::OffsetToCommit {
-            topic_id: Some(id_bytes(id)),
-            metadata: at.metadata,
-            ..to_commit(partition, at.offset)
+        let offsets = offsets
+            .into_iter()
+            .map(|(partition, id, at)| with_id(partition, id, (at.offset, at.metadata)));
+        self.commit(group, &offsets.collect::<Vec<_>>()).await
+    }
+
+    /// Stores a mirror's offsets for the topics with these ids. `None` deletes one.
+    pub async fn commit_copied_offsets(
+        self,
+        group: &str,
+        offsets: impl IntoIterator<Item = (TopicPartition, TopicId, Option<(u64, String)>)>,
+    ) -> Result<()> {
+        let offsets = offsets.into_iter().map(|(partition, id, at)| {
+            let copy = if at.is_some() {
+                v1::OffsetCopy::Store
+            } else {
+                v1::OffsetCopy::Delete
+            };
+            v1::OffsetToCommit {
+                copy: copy.into(),
+                ..with_id(partition, id, at.unwrap_or_default())
+            }
         });
         let offsets: Vec<_> = offsets.collect();
         self.commit(group, &offsets).await
@@ -141,6 +159,14 @@ impl Tools<'_> {
             .context(format!("{}-{}", failure.topic, failure.partition));
         let is_final = error.code() == Some(ErrorCode::UnknownTopicOrPartition);
         Err(if is_final { error.into_final() } else { error })
+    }
+}
+
+fn with_id(partition: TopicPartition, id: TopicId, (offset, metadata): (u64, String)) -> v1::OffsetToCommit {
+    v1::OffsetToCommit {
+        topic_id: Some(id_bytes(id)),
+        metadata,
+        ..to_commit(partition, offset)
     }
 }
 

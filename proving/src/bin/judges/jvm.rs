@@ -143,6 +143,7 @@ async fn start_kafka(nodes: u32, more: &[&str], listeners: &[&str]) -> Result<Ap
         nodes,
         properties: &[&properties[..], more].concat(),
         listeners,
+        can_cut: nodes > 1,
         ..Options::default()
     };
     ApacheKafka::start(&ClassPath::kafka(&scratch()?)?, options).await

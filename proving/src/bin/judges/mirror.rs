@@ -1,11 +1,12 @@
 //! Moves a real Kafka to Tidelog with the commands of the page "Moving from Kafka".
 //!
-//! - `planned`, `lost` and `logins`: the parts of these names
+//! - `planned`, `lost`, `logins` and `faults`: the parts of these names
 //! - `page`: the page's commands
 //! - `sides`: a Kafka and a Tidelog, and the programs that run at them
 //! - `readers`: four libraries read both sides
 //! - `segments`: the batches in Kafka's files
 
+mod faults;
 mod logins;
 mod lost;
 mod page;
@@ -22,7 +23,7 @@ use anyhow::{Result, ensure};
 use self::page::Page;
 
 const TIMEOUT: Duration = Duration::from_mins(3);
-const PARTS: [&str; 3] = ["planned", "lost", "logins"];
+const PARTS: [&str; 4] = ["planned", "lost", "logins", "faults"];
 
 pub(crate) async fn judge(folder: &Path, only: &[String]) -> Result<()> {
     let mut parts = PARTS.to_vec();
@@ -38,6 +39,7 @@ pub(crate) async fn judge(folder: &Path, only: &[String]) -> Result<()> {
         let result = match *part {
             "planned" => planned::judge(&mut page, &logs).await,
             "lost" => lost::judge(&mut page, &logs).await,
+            "faults" => faults::judge(&logs).await,
             _ => logins::judge(&logs).await,
         };
         match result {

@@ -47,6 +47,7 @@ fn samples() -> Vec<(&'static str, Record)> {
     let committed = CommittedOffset {
         offset: Offset(1_234_567_890_123),
         is_beginning: false,
+        is_copy: false,
         is_observed: false,
         moved_ms: None,
         leader_epoch: Some(LeaderEpoch(4)),
@@ -239,6 +240,7 @@ fn marks_of_a_commit_round_trip() {
         value: Some(CommittedOffset {
             offset: Offset::ZERO,
             is_beginning: true,
+            is_copy: false,
             is_observed: true,
             moved_ms: Some(3),
             leader_epoch: None,
@@ -295,6 +297,7 @@ fn pending_offset_keeps_its_stored_form() {
         offset: CommittedOffset {
             offset: Offset(5),
             is_beginning: false,
+            is_copy: false,
             is_observed: false,
             moved_ms: None,
             leader_epoch: None,

@@ -80,7 +80,7 @@ impl<L: StateLog> GroupService<L> {
         let image = self.image();
         let mut topics = offsets.iter().filter_map(|one| image.topic_by_name(&one.topic));
         resets::is_tool(caller)
-            && offsets.iter().all(|one| one.metadata.is_empty())
+            && offsets.iter().all(|one| one.metadata.is_empty() && !one.is_copy)
             && topics.all(|topic| topic.configs.mirror().is_none())
     }
 

@@ -26,7 +26,7 @@ pub struct PartitionCopy {
     pub leader_epoch: Option<LeaderEpoch>,
     /// Any number of batches. Each must begin where the log ends.
     pub batches: Bytes,
-    /// The records below this offset are deleted afterwards, unless a queue holds them.
+    /// The records below this offset are deleted afterwards, unless a queue or a group holds them.
     pub start: Offset,
 }
 

@@ -50,6 +50,7 @@ fn to_json(mirror: &Mirror, topics: Option<&[MirrorTopic]>) -> Value {
         "source_cluster_id": mirror.source_cluster_id,
         "running": mirror.is_running(),
         "mirrored_topics": mirror.topic_count,
+        "copied_groups": mirror.report().group_count,
         "lag": mirror.report().lag,
         "bytes_per_second": mirror.report().bytes_per_second,
         "round_age_ms": mirror.report().round_age_ms,
@@ -59,7 +60,9 @@ fn to_json(mirror: &Mirror, topics: Option<&[MirrorTopic]>) -> Value {
 }
 
 fn tables(all: &[Mirror], topics: &[MirrorTopic]) -> Vec<Columns> {
-    let mut tables = vec![Columns::new(&["MIRROR", "SOURCE", "TOPICS", "PROGRESS"])];
+    let mut tables = vec![Columns::new(&[
+        "MIRROR", "SOURCE", "TOPICS", "GROUPS", "PROGRESS",
+    ])];
     let mut problems = None;
     for mirror in all {
         let state = match mirror.topic_count {
@@ -75,6 +78,7 @@ fn tables(all: &[Mirror], topics: &[MirrorTopic]) -> Vec<Columns> {
             mirror.name.clone(),
             mirror.source_cluster_id.clone(),
             mirror.topic_count.to_string(),
+            mirror.report().group_count.to_string(),
             state,
         ]);
         for problem in &mirror.report().problems {

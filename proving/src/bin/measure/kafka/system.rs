@@ -63,6 +63,7 @@ impl System {
         properties: &[&str],
     ) -> Result<Self> {
         let options = Options {
+            can_cut: false,
             nodes: REPLICAS,
             properties,
             listeners: &[],

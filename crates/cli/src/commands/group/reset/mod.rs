@@ -101,7 +101,7 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
                 );
                 Failure::new(Exit::Failed, format!("{refused}; {advice}"))
             })?;
-        admin.tools().commit_copied_offsets(&flags.group, offsets).await?;
+        admin.tools().commit_offsets_by_id(&flags.group, offsets).await?;
     }
     for note in reset.partitions.values().filter_map(|new| new.note.as_deref()) {
         crate::report!("{note}");
