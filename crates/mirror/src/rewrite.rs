@@ -236,9 +236,11 @@ pub(crate) mod tests {
     /// Returns three records of 1969 as Kafka stores them after `spoil`.
     fn odd(codec: Compression, spoil: impl FnOnce(&mut Vec<u8>)) -> FetchResult {
         let mut builder = BatchBuilder::new(codec);
+        // Records that do not shrink would stay uncompressed.
+        let key = (codec != Compression::None).then_some(&[0; 200][..]);
         for value in 0..3 {
             builder
-                .append(NewRecord::new(-5000, None, Some(&[value])))
+                .append(NewRecord::new(-5000, key, Some(&[value])))
                 .unwrap();
         }
         let mut bytes = builder.build(None).unwrap().bytes().to_vec();

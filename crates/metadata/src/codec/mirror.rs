@@ -210,7 +210,7 @@ mod tests {
             watch_number: 5,
             unsettled: Some("busy".to_owned()),
             copies_schemas: true,
-            group_count: 7,
+            group_count: 0,
         };
         let mirror = Mirror {
             source_cluster: "kafka".to_owned(),

@@ -16,6 +16,7 @@ use crate::config::ConnectionTimes;
 
 const SOON: Duration = Duration::from_millis(400);
 const IDLE: Duration = Duration::from_millis(1500);
+const LONG: Duration = Duration::from_secs(3);
 
 /// Starts a broker that waits [`SOON`] for a first request and [`IDLE`] for later ones.
 async fn start_with_short_timeouts(dir: &Path) -> Server {
@@ -163,10 +164,10 @@ async fn incomplete_message_fails_but_connection_survives() {
     server.shutdown().await;
 }
 
-/// Returns `head`, and then a mebibyte of zeros in pieces, over four times [`SOON`].
+/// Returns `head`, and then a mebibyte of zeros in pieces, over more than [`LONG`].
 fn slowly(head: Vec<u8>) -> impl futures::Stream<Item = Bytes> {
     let piece = async |_| {
-        tokio::time::sleep(SOON / 16).await;
+        tokio::time::sleep(LONG / 48).await;
         Bytes::from_static(&[0; 1 << 14])
     };
     stream::iter([head.into()]).chain(stream::iter(0..64).then(piece))
@@ -175,7 +176,9 @@ fn slowly(head: Vec<u8>) -> impl futures::Stream<Item = Bytes> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn message_that_keeps_arriving_outlives_its_timeout() {
     let dir = tempfile::tempdir().unwrap();
-    let server = start_with_short_timeouts(dir.path()).await;
+    let mut config = config(dir.path(), free_port());
+    config.connection_times.message = LONG;
+    let server = Server::start(config).await.unwrap();
     let mut channel = connect(&server).await;
     // The message has only the unknown field 15.
     let head = vec![0, 0, 0x10, 0, 4, 0x7a, 0x80, 0x80, 0x40];
