@@ -16,9 +16,8 @@ use crate::raft_types::{Metrics, Snapshot};
 /// Timeout of one step.
 const STEP_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Starts the node on a folder.
-async fn start(folder: &Path) -> CheckResult<Raft> {
-    let stores = open(folder).await.map_err(|error| format!("opening: {error}"))?;
+/// Starts the node on a folder's stores.
+async fn start(stores: Stores) -> CheckResult<Raft> {
     let config = Config {
         // A follower without timers: nothing happens that is not in the script.
         enable_tick: false,
@@ -117,12 +116,18 @@ async fn settled(raft: &Raft, is: impl Fn(&Metrics) -> bool + Sync) -> CheckResu
 /// Runs the script from step `first`. After each step, calls `answered` with the number of
 /// completed steps.
 pub(super) async fn play(folder: &Path, first: usize, mut answered: impl FnMut(usize)) -> CheckResult {
-    let raft = start(folder).await?;
+    let stores = open(folder).await.map_err(|error| format!("opening: {error}"))?;
+    let closed = stores.closed.clone();
+    let raft = start(stores).await?;
     for (index, step) in SCRIPT.iter().enumerate().skip(first) {
         let done = tokio::time::timeout(STEP_TIMEOUT, perform(&raft, *step));
         done.await
             .map_err(|_| format!("{step:?} does not come to an end"))??;
         answered(index + 1);
     }
-    raft.shutdown().await.map_err(|error| error.to_string())
+    raft.shutdown().await.map_err(|error| error.to_string())?;
+    // Raft's workers let go of the database only after its shutdown.
+    drop(raft);
+    let closing = tokio::time::timeout(STEP_TIMEOUT, closed.cancelled());
+    closing.await.map_err(|_| "the database stays open".to_owned())
 }
