@@ -4,9 +4,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use anyhow::{Result, bail};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
+use tidelog_client::Admin;
 use tidelog_client::admin::v1::DescribeGroupResponse;
-use tidelog_client::{Admin, Result};
 use tidelog_toolkit::admin::AdminExt as _;
 use tidelog_toolkit::lag::commits_of;
 use tidelog_types::{ErrorCode, Printable};
@@ -112,7 +113,7 @@ async fn describe(admin: &Admin, group: &str) -> Result<DescribeGroupResponse> {
         Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => {
             Ok(DescribeGroupResponse::default())
         }
-        described => described,
+        described => Ok(described?),
     }
 }
 
@@ -125,6 +126,15 @@ async fn follow(admin: &Admin, group: &str, source: &Commits, round: &Round) -> 
     let described = describe(admin, group).await?;
     let here: Offsets = commits_of(&described).collect();
     if is_taken(&described) {
+        if let Some((partition, (offset, _))) = source
+            .iter()
+            .find(|(partition, _)| !here.contains_key(*partition))
+        {
+            bail!(
+                "it is in use at Tidelog, but lacks the source's offset {offset} in {partition}, so it may skip \
+                 records; set that with `tidelog group reset-offsets`, or delete the group at Tidelog"
+            );
+        }
         return Ok(Some(
             source
                 .iter()

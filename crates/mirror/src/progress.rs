@@ -17,6 +17,8 @@ use crate::source::{FetchResult, Leader, Place, SourceError};
 const GRACE: Duration = Duration::from_secs(10);
 /// Time after which an open transaction is reported. It is Kafka's default timeout.
 const TRANSACTION_GRACE: Duration = Duration::from_mins(1);
+/// A later response may be empty because the source has given up on its bucket.
+const QUICK: Duration = Duration::from_secs(2);
 const MAX_PAUSE: Duration = Duration::from_secs(5);
 const DIVERGED: &str = "the source no longer has the records that were copied, as after an unclean election; \
                         only the copy has them now, so promote it with --source-is-lost and --topics, or save \
@@ -55,7 +57,7 @@ pub(crate) struct Progress {
     pub(crate) follows_trims: bool,
     /// Also true until that is known.
     pub(crate) is_compacted: bool,
-    /// True if the source counts a compacted last batch in its end, but never returns it.
+    /// True to go on without a compacted last batch that the source counts, but never returns.
     pub(crate) hides_last_batch: bool,
     /// True once Tidelog has refused some records, so that all later ones are looked into.
     repairs: bool,
@@ -310,7 +312,11 @@ impl Progress {
             self.enter(Phase::Stop(LATE));
             return Ok(None);
         }
-        let is_hidden = self.hides_last_batch && had_room && fetched.batches.is_empty() && stable == end;
+        let is_hidden = self.hides_last_batch
+            && had_room
+            && fetched.batches.is_empty()
+            && stable == end
+            && now - asked < QUICK;
         let mut stretch = rewrite(fetched, &(from..self.limit), self.repairs)?;
         // One empty response would be too little evidence to go on without those offsets.
         let is_lasting = |own: &Trouble| own.text == no_records(from) && now >= own.since + GRACE / 2;

@@ -123,12 +123,13 @@ pub async fn check_readers(
 }
 
 /// Waits until the running mirror has all of these topics, and promotes them together. `show` gets
-/// the reason for waiting. Returns the problems that the mirror reports.
+/// the reason for waiting, and `last_check` runs just before the switch. Returns the problems that the mirror reports.
 pub async fn promote(
     admin: &Admin,
     name: &str,
     topics: &[MirrorTopic],
     mut show: impl FnMut(&str),
+    last_check: impl AsyncFn(&Mirror) -> Result<()>,
 ) -> Result<Vec<String>> {
     let number = watch(admin, name, topics).await?;
     loop {
@@ -148,6 +149,7 @@ pub async fn promote(
             }
             Some(reason) if watch_number == number => show(&reason),
             _ => {
+                last_check(&mirror).await?;
                 let change = Edit::Promote(v1::MirrorPromotion {
                     watch_number: number,
                     forced: false,

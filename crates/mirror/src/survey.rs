@@ -15,8 +15,8 @@ use crate::groups;
 use crate::lane::Shared;
 use crate::progress::Progress;
 use crate::rounds::{Commits, Offsets, Round};
-use crate::source::{Configs, Edge, Metadata, Place, Source, SourceError};
-use crate::topics::{self, HIDDEN_GROUPS, Selection, TargetConfigs};
+use crate::source::{Configs, Edge, Metadata, Place, Source, SourceError, SourceTopic};
+use crate::topics::{self, HIDDEN_GROUPS, HIDDEN_TOPIC, Selection, TargetConfigs};
 
 /// Time between two readings of all configs.
 const CONFIG_INTERVAL: Duration = Duration::from_secs(30);
@@ -41,6 +41,7 @@ pub(crate) struct Survey {
     /// The groups that the source had, until they are deleted at Tidelog too.
     groups: BTreeSet<String>,
     knows_copied_groups: bool,
+    has_seen_all: bool,
     /// The cause for each topic that cannot be followed.
     pub(crate) problems: BTreeMap<TopicName, String>,
     /// The things that the copy lacks, and that hold nothing up.
@@ -68,6 +69,7 @@ impl Survey {
             misses_groups: false,
             groups: BTreeSet::new(),
             knows_copied_groups: false,
+            has_seen_all: false,
             configs: BTreeMap::new(),
             configs_read: None,
             tombstone_times: BTreeMap::new(),
@@ -154,6 +156,9 @@ impl Survey {
                 anyhow!("topic {name} is not copied; cure that, or leave it out with --topics")
             });
         }
+        if let Err(error) = self.check_hidden(&metadata, &copies, is_hurried).await {
+            missing.get_or_insert(error);
+        }
         round.copies = copies.values().map(|copy| copy.topic_id).collect();
         let target = |Place {
                           partition, topic_id, ..
@@ -178,6 +183,13 @@ impl Survey {
         {
             if let Some(Err(error)) = ends.get(partition) {
                 missing.get_or_insert_with(|| anyhow!("{partition}: {error}"));
+            }
+        }
+        for (name, _) in copies.iter().filter(|(_, copy)| !copy.promoted_ends.is_empty()) {
+            let is_led =
+                |own: &Result<SourceTopic, _>| own.as_ref().is_ok_and(|own| !own.leaders.contains(&None));
+            if !metadata.topics.get(name).is_none_or(is_led) {
+                missing.get_or_insert_with(|| anyhow!("topic {name} lacks a leader at the source"));
             }
         }
         let late = places
@@ -211,6 +223,31 @@ impl Survey {
             .map_or(groups, Err)
             .map(|groups| Round { groups, ..round });
         Ok((ends, whole))
+    }
+
+    /// Fails if the source hides a topic. Its brokers' folders show all topics, and are read until
+    /// that has once been ruled out, and before a promotion.
+    async fn check_hidden(
+        &mut self,
+        metadata: &Metadata,
+        copies: &BTreeMap<TopicName, MirrorTopic>,
+        is_hurried: bool,
+    ) -> Result<()> {
+        if self.has_seen_all && !is_hurried {
+            return Ok(());
+        }
+        let sizes = match self.source.sizes().await {
+            Err(SourceError::Refusal(..) | SourceError::Unsupported(_)) => BTreeMap::new(),
+            sizes => sizes?,
+        };
+        let is_new = |name: &TopicName| !copies.contains_key(name) && !self.released.contains(name);
+        let hidden = self
+            .selection
+            .hidden(metadata, sizes.keys().map(|own| &own.topic))
+            .find(is_new);
+        self.has_seen_all = hidden.is_none();
+        let (problem, cure) = HIDDEN_TOPIC;
+        hidden.map_or(Ok(()), |name| Err(anyhow!("topic {name}: {problem}; {cure}")))
     }
 
     async fn groups(&mut self) -> Result<BTreeMap<String, Commits>> {
@@ -422,7 +459,8 @@ impl Survey {
                     let kept = self.tombstone_times.get(name).copied();
                     own.is_compacted =
                         kept.is_some() || policy.is_none_or(|policy| policy.contains("compact"));
-                    own.hides_last_batch = metadata.cluster_id.starts_with("redpanda.")
+                    own.hides_last_batch = metadata.is_redpanda()
+                        && self.shared.accepts_gaps
                         && policy.is_some_and(|policy| policy.contains("compact"));
                     own.max_lag = kept.filter(|_| !self.selection.accepts_missed_tombstones);
                     own.follows_trims = !self.selection.has_own_retention(name);

@@ -1,6 +1,6 @@
 //! Chooses the topics to copy, and keeps their partitions and configs equal to the source's.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::str::FromStr;
 
 use anyhow::{Result, bail};
@@ -13,7 +13,7 @@ use tidelog_toolkit::admin::{AdminExt as _, MirrorTopic, id_bytes};
 use tidelog_types::setting::topic::{RETENTION_MS, SETTINGS};
 use tidelog_types::{ErrorCode, TopicName};
 
-use crate::source::{Configs, SourceTopic};
+use crate::source::{Configs, Metadata, SourceTopic};
 
 /// The configs that are copied. Kafka's defaults of others would weaken acknowledgements, or take a
 /// topic out of the bucket.
@@ -36,6 +36,12 @@ const COPIED: [&str; 12] = [
 pub(crate) const HIDDEN_GROUPS: (&str, &str) = (
     "the source may hide groups, because the login may not describe its cluster",
     "grant that right, or name all groups, as in --groups 'billing|shipping'",
+);
+
+/// The problem of a topic that the metadata lacks, and its cure.
+pub(crate) const HIDDEN_TOPIC: (&str, &str) = (
+    "the source lacks it, or hides it from the login",
+    "grant describe on it, or leave it out with --topics, or for __consumer_offsets name all groups",
 );
 
 pub(crate) type TargetConfigs = BTreeMap<String, String>;
@@ -79,25 +85,48 @@ pub fn whole_name(pattern: &str) -> Result<Regex, regex::Error> {
     Regex::new(pattern).and_then(|_| Regex::new(&format!("^(?:{pattern})$")))
 }
 
+/// Returns the names of a pattern that only lists some.
+fn names(pattern: &Regex) -> Option<Vec<String>> {
+    let names = pattern
+        .as_str()
+        .strip_prefix("^(?:")?
+        .strip_suffix(")$")?
+        .replace("\\.", ".");
+    let is_list = names
+        .chars()
+        .all(|one| one.is_alphanumeric() || "|._-:@/ ".contains(one));
+    is_list.then(|| {
+        names
+            .split('|')
+            .filter(|name| !name.is_empty())
+            .map(str::to_owned)
+            .collect()
+    })
+}
+
 impl Selection {
     /// Returns the groups, if their pattern only lists names.
     pub(crate) fn group_names(&self) -> Option<Vec<String>> {
-        let names = self
-            .groups
-            .as_str()
-            .strip_prefix("^(?:")?
-            .strip_suffix(")$")?
-            .replace("\\.", ".");
-        let is_list = names
-            .chars()
-            .all(|one| one.is_alphanumeric() || "|._-:@/ ".contains(one));
-        is_list.then(|| {
-            names
-                .split('|')
-                .filter(|name| !name.is_empty())
-                .map(str::to_owned)
-                .collect()
-        })
+        names(&self.groups)
+    }
+
+    /// Returns the topics that the copy needs, and that the source's metadata lacks. They are named by the
+    /// pattern, or among those that have `files` at the source.
+    pub(crate) fn hidden<'a>(
+        &self,
+        metadata: &Metadata,
+        files: impl Iterator<Item = &'a TopicName>,
+    ) -> impl Iterator<Item = TopicName> {
+        let is_needed = |name: &&TopicName| {
+            self.takes(name, None)
+                || (name.as_str() == TopicName::CONSUMER_OFFSETS && self.group_names().is_none())
+        };
+        let named = names(&self.topics)
+            .into_iter()
+            .flatten()
+            .filter_map(|name| name.parse().ok());
+        let all: BTreeSet<_> = named.chain(files.filter(is_needed).cloned()).collect();
+        all.into_iter().filter(|name| !metadata.topics.contains_key(name))
     }
 
     pub(crate) fn takes(&self, name: &TopicName, topic: Option<&SourceTopic>) -> bool {
@@ -262,6 +291,29 @@ mod tests {
         assert_eq!(copied("604800000", false), None);
         assert_eq!(copied("604800000", true).as_deref(), Some("604800000"));
         assert_eq!(copied("3600000", false).as_deref(), Some("3600000"));
+    }
+
+    #[test]
+    fn topic_that_is_named_or_has_files_must_be_in_the_metadata() {
+        let metadata = Metadata {
+            cluster_id: String::new(),
+            shows_all_groups: true,
+            topics: BTreeMap::new(),
+        };
+        for (topics, groups, file, hidden) in [
+            ("orders", "", "other", Some("orders")),
+            ("o.*", "", "other", Some("other")),
+            ("o.*", ".*", "__consumer_offsets", Some("__consumer_offsets")),
+            (".*", "billing", "__consumer_offsets", None),
+            ("o.*", ".*", "users", None),
+        ] {
+            let selection = Selection {
+                topics: whole_name(topics).unwrap(),
+                ..selection(groups, &[])
+            };
+            let found = selection.hidden(&metadata, [file.parse().unwrap()].iter()).next();
+            assert_eq!(found.as_ref().map(TopicName::as_str), hidden);
+        }
     }
 
     #[test]

@@ -345,3 +345,20 @@ async fn trims_of_the_source_wait_for_a_group_that_has_moved() -> Result<()> {
     );
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn group_in_use_without_the_sources_offset_holds_up_the_rounds() -> Result<()> {
+    let pair = Pair::start().await?;
+    let (old, new) = (&pair.old, &pair.new);
+    reset(old, "early", 1)?;
+    new.ok(&words("topic create own --partitions 1"))?;
+    new.ok(&words(
+        "group reset-offsets early --topic own --to-offset 0 --execute",
+    ))?;
+    let _mirror = pair.mirror(&[])?;
+    pair.until_shown("mirror status -o json", "lacks the source's offset 1 in orders-0")
+        .await?;
+    pair.until_shown("mirror status", "never complete").await?;
+    reset(new, "early", 1)?;
+    pair.until_shown("mirror status", "complete up to").await
+}

@@ -352,7 +352,7 @@ async fn source_without_ids_and_with_odd_batches_is_copied() -> Result<()> {
     .await?;
     let more = [batch(2, "c", b"padding")?, batch(3, "hidden", &[])?];
     source.views[0].lock().batches.extend(more);
-    let _mirror = source.mirror(&[])?;
+    let _mirror = source.mirror(&["--accept-gaps"])?;
     source.until_status_has("complete up to").await?;
     assert_eq!(
         source.promoted("--from beginning -f %T:%v,")?,

@@ -132,7 +132,10 @@ fn check_copies(context: Context<'_>, group: &GroupId, offsets: &[OffsetToCommit
         return Err(Refusal::new(ErrorCode::UnsupportedVersion, text).with_advice("finish the upgrade"));
     }
     let had_members = state.group(group).is_some_and(|known| known.value().epoch.0 > 0);
-    if had_members || state.offsets(group).any(|(_, offset)| !offset.is_copy) {
+    if had_members
+        || state.pending().has_group(group)
+        || state.offsets(group).any(|(_, offset)| !offset.is_copy)
+    {
         let text = format!("group {group} is in use at this cluster, so no offsets are copied to it");
         return Err(Refusal::new(ErrorCode::PolicyViolation, text)
             .with_advice("delete it, if it should follow the source again"));

@@ -129,3 +129,21 @@ fn pending_offsets_keep_their_group_and_are_copied() {
     assert!(copied.group(&group_id()).is_some());
     assert_eq!(copied, *bench.coordinator.committed());
 }
+
+#[test]
+fn copy_replaces_no_pending_offset() {
+    let (mut bench, mut known) = (Bench::new(&[1]), Topics::clone(&topics(&[1])));
+    known.has_positions = true;
+    bench.show(known);
+    assert_eq!(pend(&mut bench, (1, 1), 70), None);
+    let copy = OffsetToCommit {
+        is_copy: true,
+        ..to_commit("t1", None, 0, 40)
+    };
+    assert_eq!(
+        refusal(&bench.commit_all(None, vec![copy])),
+        Some(ErrorCode::PolicyViolation)
+    );
+    end(&mut bench, (1, 1), true);
+    assert_eq!(bench.committed(p(1, 0)), Some(70));
+}

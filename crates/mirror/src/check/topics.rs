@@ -10,7 +10,7 @@ use tidelog_types::{ErrorCode, PartitionIndex, TopicName, TopicPartition};
 use super::finding::{Remarks, Severity};
 use crate::rewrite::rewrite;
 use crate::source::{Edge, Metadata, Place, Source, SourceTopic};
-use crate::topics::{Selection, is_copied, new_topic};
+use crate::topics::{HIDDEN_TOPIC, Selection, is_copied, new_topic};
 
 const MIB: u64 = 1024 * 1024;
 /// Minimum time for which tombstones must be kept, in milliseconds. A restart can take that long.
@@ -69,7 +69,21 @@ pub(super) async fn check(
         }
     }
     records(source, &places, all, show).await;
-    if let Some(sizes) = all.seen("sizes", source.sizes().await) {
+    let sizes = all.seen("sizes", source.sizes().await);
+    for name in selection.hidden(metadata, sizes.iter().flatten().map(|(own, _)| &own.topic)) {
+        all.add(Severity::Blocks, name, HIDDEN_TOPIC.0, HIDDEN_TOPIC.1);
+    }
+    if metadata.is_redpanda() {
+        let problem =
+            "a compacted partition may end with offsets that no fetch returns, and the copy waits there";
+        all.add(
+            Severity::Unseen,
+            "Redpanda",
+            problem,
+            "if status names one, run the mirror with --accept-gaps",
+        );
+    }
+    if let Some(sizes) = sizes {
         disks(
             admin,
             places

@@ -61,6 +61,12 @@ impl Access {
             }
             return Ok(Self { certs, login: None });
         }
+        let jaas = get(JAAS).unwrap_or_default();
+        ensure!(
+            !(jaas.contains("${") && all.contains_key("config.providers"))
+                && jaas_option(jaas, "tokenauth").is_none(),
+            "the mirror knows neither config providers nor delegation tokens; give it a user's name and password"
+        );
         let mechanism = get("sasl.mechanism")
             .or_else(|| get("sasl.mechanisms"))
             .unwrap_or("GSSAPI");
@@ -140,6 +146,19 @@ mod tests {
     fn login_that_would_go_unused_is_refused() {
         let error = Access::new("sasl.mechanism=PLAIN", None).err().unwrap();
         assert!(error.to_string().contains("security.protocol"));
+        for more in [
+            "a required tokenauth=true;",
+            "a required password=\"${env:X}\";\nconfig.providers=env",
+        ] {
+            let text = format!("security.protocol=SASL_PLAINTEXT\nsasl.jaas.config={more}");
+            assert!(
+                Access::new(&text, None)
+                    .err()
+                    .unwrap()
+                    .to_string()
+                    .contains("neither")
+            );
+        }
     }
 
     #[test]

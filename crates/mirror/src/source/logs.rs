@@ -16,6 +16,9 @@ use super::wire::{Api, Reader, Writer};
 /// Version 13 names topics by their ids, so it never reads a new topic of the same name.
 const FETCH: [Api; 2] = [Api::flexible("Fetch", 1, 13), Api::flexible("Fetch", 1, 12)];
 const LIST_OFFSETS: Api = Api::classic("ListOffsets", 2, 5);
+/// With this replica id, Kafka gives the end of the leader's log. Records that were confirmed with
+/// `acks=1` may lie beyond the high watermark.
+const DEBUGGING_REPLICA: i32 = -2;
 const MAX_WAIT_MS: i32 = 250;
 /// Maximum time for which a throttled client waits before it asks again.
 const MAX_THROTTLE: Duration = Duration::from_mins(5);
@@ -158,7 +161,7 @@ impl Source {
                 .chunk_by(|one, other| one.partition.topic == other.partition.topic)
                 .collect();
             request
-                .i32(-1)
+                .i32(if edge == Edge::End { DEBUGGING_REPLICA } else { -1 })
                 .i8((edge == Edge::Stable).into())
                 .count(topics.len());
             for topic in topics {

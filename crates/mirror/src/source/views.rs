@@ -38,6 +38,12 @@ pub(crate) struct Metadata {
     pub(crate) topics: BTreeMap<TopicName, Result<SourceTopic>>,
 }
 
+impl Metadata {
+    pub(crate) fn is_redpanda(&self) -> bool {
+        self.cluster_id.starts_with("redpanda.")
+    }
+}
+
 /// The metadata of one broker.
 pub(super) struct View {
     pub(super) address: String,

@@ -6,6 +6,7 @@ use std::time::Duration;
 use tidelog_client::admin::{CommittedOffset, PartitionIndex, Route, TopicId, v1};
 use tidelog_client::consumer::OffsetAndMetadata;
 use tidelog_client::{Error, ErrorCode, Result, TopicPartition};
+use tidelog_types::limits::MAX_COMMIT_METADATA_BYTES;
 
 use super::{Tools, id_bytes, malformed};
 
@@ -143,7 +144,9 @@ impl Tools<'_> {
 
     async fn commit(self, group: &str, offsets: &[v1::OffsetToCommit]) -> Result<()> {
         let (admin, mut refused) = (self.patient(COMMIT_TIMEOUT), None);
-        for some in offsets.chunks(MAX_OFFSETS_PER_REQUEST) {
+        let longest = offsets.iter().map(|one| one.metadata.len()).max().unwrap_or(0);
+        let count = (MAX_COMMIT_METADATA_BYTES / longest.max(1)).clamp(1, MAX_OFFSETS_PER_REQUEST);
+        for some in offsets.chunks(count) {
             let request = v1::CommitRequest {
                 group_id: group.to_owned(),
                 offsets: some.to_vec(),

@@ -66,10 +66,14 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
             report!("tidelog: warning: the mirror has ended; start it again for its other topics");
         }
     } else {
-        if !flags.accept_loss {
-            let now_ms = jiff::Timestamp::now().as_millisecond();
-            tidelog_mirror::check_readers(&admin, &mirror, &topics, now_ms).await?;
-        }
+        let check = async |mirror: &_| {
+            if flags.accept_loss {
+                return Ok(());
+            }
+            tidelog_mirror::check_readers(&admin, mirror, &topics, jiff::Timestamp::now().as_millisecond())
+                .await
+        };
+        check(&mirror).await?;
         let mut last = String::new();
         let show = |reason: &str| {
             waiting::answered();
@@ -77,7 +81,7 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
                 report!("waiting, because {reason}");
             }
         };
-        for problem in tidelog_mirror::promote(&admin, &flags.mirror, &topics, show).await? {
+        for problem in tidelog_mirror::promote(&admin, &flags.mirror, &topics, show, check).await? {
             report!("tidelog: warning: {problem}");
         }
     }
