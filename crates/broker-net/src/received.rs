@@ -4,8 +4,9 @@
 //! holds it in some form. After that, a stream is charged for its incomplete message: a client
 //! could otherwise start thousands of messages on one connection and finish none.
 //!
-//! An incomplete message also times out, unless it keeps up with the slowest link. Otherwise a client could keep the total near its limit
-//! forever, so that legitimate senders of large messages would be disconnected.
+//! An incomplete message also times out, unless it keeps up with the slowest link. Otherwise a
+//! client could keep the total near its limit forever, so that legitimate senders of large messages
+//! would be disconnected.
 
 use std::pin::Pin;
 use std::sync::{Arc, Weak};

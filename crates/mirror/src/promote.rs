@@ -123,7 +123,8 @@ pub async fn check_readers(
 }
 
 /// Waits until the running mirror has all of these topics, and promotes them together. `show` gets
-/// the reason for waiting, and `last_check` runs just before the switch. Returns the problems that the mirror reports.
+/// the reason for waiting, and `last_check` runs just before the switch. Returns the problems that
+/// the mirror reports.
 pub async fn promote(
     admin: &Admin,
     name: &str,

@@ -67,8 +67,8 @@ impl Stretch {
 }
 
 /// Returns the batches from `wanted.start` on that begin within `wanted`. A batch that cannot be
-/// copied is an error once it is the first, so all before it arrive. With `repairs`, all records are
-/// read, and mended where that is needed.
+/// copied is an error once it is the first, so all before it arrive. With `repairs`, all records
+/// are read, and mended where that is needed.
 pub(crate) fn rewrite(mut fetched: FetchResult, wanted: &Range<u64>, repairs: bool) -> Result<Stretch> {
     // A message of an old format may be shorter than a batch's header, and would count as cut off.
     ensure!(

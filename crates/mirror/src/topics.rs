@@ -110,8 +110,8 @@ impl Selection {
         names(&self.groups)
     }
 
-    /// Returns the topics that the copy needs, and that the source's metadata lacks. They are named by the
-    /// pattern, or among those that have `files` at the source.
+    /// Returns the topics that the copy needs, and that the source's metadata lacks. They are named
+    /// by the pattern, or among those that have `files` at the source.
     pub(crate) fn hidden<'a>(
         &self,
         metadata: &Metadata,

@@ -51,8 +51,8 @@ impl Batch {
         self.with_header(header)
     }
 
-    /// Returns a batch of another cluster whose records pass the check. Kafka stores two flaws, which
-    /// are mended: bytes behind a compressed stream, and offset deltas that do not rise.
+    /// Returns a batch of another cluster whose records pass the check. Kafka stores two flaws,
+    /// which are mended: bytes behind a compressed stream, and offset deltas that do not rise.
     pub fn repaired(self) -> Result<Self, ProducedError> {
         let Err(flaw) = self.check_with_holes() else {
             return Ok(self);
@@ -149,8 +149,8 @@ impl Batch {
     }
 }
 
-/// Takes a record from the front of `rest`, and appends it with this offset delta. Returns `None` if
-/// it is malformed.
+/// Takes a record from the front of `rest`, and appends it with this offset delta. Returns `None`
+/// if it is malformed.
 fn move_record(rest: &mut &[u8], delta: u64, to: &mut Vec<u8>) -> Option<()> {
     let length = usize::try_from(take_i64(rest)?).ok()?;
     let mut own = rest.split_off(..length)?;

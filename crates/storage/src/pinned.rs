@@ -1,5 +1,6 @@
-//! Reaches a data directory and its folders through open handles, whatever is later mounted, renamed
-//! or linked at their paths. RocksDB opens its files by path, so it gets a handle's path in `/proc`.
+//! Reaches a data directory and its folders through open handles, whatever is later mounted,
+//! renamed or linked at their paths. RocksDB opens its files by path, so it gets a handle's path in
+//! `/proc`.
 
 use std::borrow::Cow;
 use std::fs::{File, Metadata};
@@ -78,8 +79,8 @@ impl PinnedDir {
         }))
     }
 
-    /// Returns the path of this directory, or of a pinned folder in it, if that leads elsewhere now.
-    /// Blocks.
+    /// Returns the path of this directory, or of a pinned folder in it, if that leads elsewhere
+    /// now. Blocks.
     pub fn replaced(&self) -> Option<PathBuf> {
         let is_within = |known: &&Handle| known.is_used && known.pinned.named.starts_with(&self.named);
         let within: Vec<_> = OPENED

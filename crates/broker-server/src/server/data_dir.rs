@@ -76,8 +76,8 @@ pub(super) fn open_store(
     })
 }
 
-/// Waits until the path of the directory or of one of its folders leads elsewhere, and describes that.
-/// The broker must then stop, because its next start would not find what it acknowledges.
+/// Waits until the path of the directory or of one of its folders leads elsewhere, and describes
+/// that. The broker must then stop, because its next start would not find what it acknowledges.
 pub(super) async fn replaced(dir: PinnedDir) -> String {
     let mut checks = ticks::every(CHECK_INTERVAL);
     loop {

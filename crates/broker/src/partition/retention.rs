@@ -241,7 +241,8 @@ impl ReplicaManager {
                 .partition(id)
                 .filter(|_| holds.image().is_some_and(is_mirrored))
             {
-                // A mirror that a full disk has stopped repeats no trim. The next round tries again.
+                // A mirror that a full disk has stopped repeats no trim. The next round tries
+                // again.
                 Some(own) => drop(tokio::spawn(async move {
                     own.delete_unheld(until, TRIM_TIMEOUT).await
                 })),

@@ -13,8 +13,8 @@
 //!    So is a message that may have waited in the socket while this process was frozen.
 //! 6. A message may also have waited in the network. So its lock counts from the last request that
 //!    the broker must have had before it sent the message.
-//! 7. While a slow link is busy, the broker hears from the worker each second, and renews the locks of
-//!    messages under way. Responses wait behind them, so renewals are repeated without one.
+//! 7. While a slow link is busy, the broker hears from the worker each second, and renews the locks
+//!    of messages under way. Responses wait behind them, so renewals are repeated without one.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::time::Duration;

@@ -304,8 +304,8 @@ pub(super) fn active(image: &ClusterImage) -> Vec<BrokerId> {
         .collect()
 }
 
-/// True if the broker's former directory may hold the only copy of a partition. A recovery with that
-/// directory gives up whatever the new one alone has.
+/// True if the broker's former directory may hold the only copy of a partition. A recovery with
+/// that directory gives up whatever the new one alone has.
 fn awaits_old_directory(image: &ClusterImage, broker: &BrokerImage) -> bool {
     let is_lost = |known: &PartitionRegistration| {
         known.isr.is_empty() && known.elr.is_empty() && known.replicas.contains(&broker.id)

@@ -32,7 +32,7 @@ pub struct Source {
     informed: Option<String>,
     /// The end of the time for which the source has throttled this client.
     pub(super) muted_until: Option<Instant>,
-    /// The same for any of its siblings.
+    /// The end of that time for any of its siblings.
     pub(crate) throttled_until: Arc<Mutex<Option<Instant>>>,
 }
 

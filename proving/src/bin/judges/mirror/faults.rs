@@ -235,7 +235,8 @@ impl Move<'_> {
         Ok(())
     }
 
-    /// Waits until the copy is complete up to a later time, as the page demands before a group moves.
+    /// Waits until the copy is complete up to a later time, as the page demands before a group
+    /// moves.
     async fn until_complete(&self) -> Result<()> {
         let (began, client) = (
             Instant::now(),
