@@ -72,9 +72,11 @@ struct Source {
 /// Returns a batch of one record from 1969, with bytes behind its compressed stream.
 fn batch(offset: usize, value: &str, padding: &[u8]) -> Result<Vec<u8>> {
     let mut builder = BatchBuilder::new(Compression::Gzip);
+    // A record that does not shrink would stay uncompressed.
+    let key = value.repeat(200);
     builder.append(NewRecord::new(
         -5000,
-        Some(value.as_bytes()),
+        Some(key.as_bytes()),
         Some(value.as_bytes()),
     ))?;
     let mut bytes = [&builder.build(None)?.bytes()[..], padding].concat();
