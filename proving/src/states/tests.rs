@@ -14,7 +14,7 @@ use super::table::ROWS;
 /// Nothing that a user stores adds to these. They serve a caller, or run at a fixed pace.
 const INDEPENDENT: &str = "initial_rebalance_delay_ms coordinator/list.rs controller/registration.rs \
     controller/disks.rs server/services.rs server/mod.rs server/certs.rs server/readiness.rs \
-    server/shape.rs server/stall.rs server/disk.rs server/disk/mark.rs pinned.rs";
+    server/shape.rs server/stall.rs server/disk.rs server/disk/mark.rs server/data_dir.rs";
 
 fn source(path: &str) -> Result<String> {
     Ok(fs::read_to_string(checkout::path("crates").join(path))?)
