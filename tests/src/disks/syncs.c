@@ -44,7 +44,8 @@ static void wait_for_the_disk(void) {
     if (!real) real = (__typeof__(&name))dlsym(RTLD_NEXT, #name)
 
 static int is_unreadable(const char *path) {
-    const char *name = strstr(path, "/batches/");
+    char resolved[PATH_MAX];
+    const char *name = strstr(path, ".log") && realpath(path, resolved) ? strstr(resolved, "/batches/") : 0;
     return name && strstr(name, ".log") && strtol(name + strlen("/batches/"), 0, 10) < number_in("UNREADABLE_WHILE");
 }
 
